@@ -8,9 +8,9 @@ use domain::settings::Values;
 use domain::{NodeId, Reply};
 use secrets::Vault;
 use state_machine::{AnnounceKeys, AnnounceSettings, Command};
-use tokio::time::MissedTickBehavior;
 
 use crate::replica::Replica;
+use crate::wakeups::ticker;
 
 /// How often the local keys and settings are compared with the announced ones.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,35 +19,39 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// until the node is registered and every node supports the command. Runs until the future is dropped.
 pub async fn keep_announced(
     vault: &Vault,
-    own: Arc<Values>,
+    own_settings: Arc<Values>,
     replica: &dyn Replica,
     node: NodeId,
     tasks: &TaskBoard,
 ) {
-    let mut tick = tokio::time::interval(CHECK_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut changes = vault.changes();
+    let mut ticker = ticker(CHECK_INTERVAL);
+    let mut key_changes = vault.changes();
+
     loop {
         let state = replica.state();
         let keys = vault.key_ids();
-        let settings = Arc::new(state.with_default_retention(Values::clone(&own)));
-        let has_settings = state.announced_settings.get(&node) == Some(&settings);
-        let announcements = [
-            ("keys for secrets", state.keys_of(node) == &*keys, Command::from(AnnounceKeys { node, keys })),
-            ("settings", has_settings, AnnounceSettings { node, values: settings }.into()),
-        ];
-        for (what, is_known, command) in announcements {
-            if !is_known
-                && state.nodes.contains(&node)
-                && state_machine::check_release(&state, &command).is_ok()
-            {
-                announce(replica, tasks, what, command).await;
+        let settings = Arc::new(state.with_default_retention(Values::clone(&own_settings)));
+        let can_propose = |command: &Command| {
+            state.nodes.contains(&node) && state_machine::check_release(&state, command).is_ok()
+        };
+
+        if state.keys_of(node) != &*keys {
+            let command = Command::from(AnnounceKeys { node, keys });
+            if can_propose(&command) {
+                announce(replica, tasks, "keys for secrets", command).await;
+            }
+        }
+        if state.announced_settings.get(&node) != Some(&settings) {
+            let command = Command::from(AnnounceSettings { node, values: settings });
+            if can_propose(&command) {
+                announce(replica, tasks, "settings", command).await;
             }
         }
         drop(state);
+
         tokio::select! {
-            _ = tick.tick() => {}
-            () = changes.changed() => {}
+            _ = ticker.tick() => {}
+            () = key_changes.changed() => {}
         }
     }
 }
@@ -59,6 +63,7 @@ pub(crate) async fn announce(replica: &dyn Replica, tasks: &TaskBoard, what: &st
         Ok(_) => Ok(()),
         Err(error) => Err(error.to_string()),
     };
+
     tasks.record_for(Task::Announcements, what, &announced);
     announced.is_ok()
 }

@@ -1,4 +1,7 @@
 //! The health report that a node sends to the others.
+//!
+//! Nodes of different releases exchange these types, so fields are only appended. A [`SinceFormat`] field has
+//! its default value in a report of an older format.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,6 +30,7 @@ pub struct Checkup {
     pub leads: bool,
     /// Members that the node has not heard from. Only the leader reports them.
     pub silent: Vec<NodeId>,
+    /// The problems of the workers that are linked to the node.
     pub workers: WorkerTroubles,
     /// How far the machine's clock is ahead of the cluster's time. 0 if they agree.
     pub clock_error_millis: SinceFormat<4, i64>,
@@ -34,32 +38,36 @@ pub struct Checkup {
     pub refused_copies: SinceFormat<4, Vec<RefusedCopy>>,
     /// None if the node's export of traces is off.
     pub traces: SinceFormat<4, Option<TraceStatus>>,
+    /// The last results of the node's background tasks.
     pub tasks: SinceFormat<5, Vec<TaskReport>>,
 }
 
-/// A [`common::tasks::TaskStatus`] in the cluster's time.
+/// The last results of a background task: a [`common::tasks::TaskStatus`] with timestamps instead of ages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
-    /// A name, so that a later release can add tasks.
+    /// The task is named by a string, so that a later release can add tasks.
     pub name: String,
     pub succeeded_at: Option<Timestamp>,
+    /// The time and the message of the last error.
     pub error: Option<(Timestamp, String)>,
     /// None while the task works.
     pub failing_since: Option<Timestamp>,
+    /// Whether the task has been failing for long enough to count as a problem.
     pub is_lasting: bool,
-    /// How many subjects fail besides the one that `error` names.
+    /// How many subjects of the task, such as repositories, fail besides the one that `error` names.
     pub other_failures: u32,
 }
 
 impl TaskReport {
     #[must_use]
     pub fn list(board: &TaskBoard, now: Timestamp) -> Vec<Self> {
-        let time = |age: Duration| Timestamp(now.0.saturating_sub(age.as_millis() as u64));
+        let time_ago = |age: Duration| Timestamp(now.0.saturating_sub(age.as_millis() as u64));
+
         let reports = board.statuses().into_iter().map(|status| Self {
             name: status.task.rules().name.to_owned(),
-            succeeded_at: status.success_age.map(time),
-            error: status.error.map(|(age, text)| (time(age), text)),
-            failing_since: status.outage.map(|outage| time(outage.age)),
+            succeeded_at: status.success_age.map(time_ago),
+            error: status.error.map(|(age, text)| (time_ago(age), text)),
+            failing_since: status.outage.map(|outage| time_ago(outage.age)),
             is_lasting: status.outage.is_some_and(|outage| outage.is_lasting),
             other_failures: status.outage.map_or(0, |outage| outage.others as u32),
         });
@@ -67,10 +75,10 @@ impl TaskReport {
     }
 }
 
-/// How a peer's export of traces stands. Only the leader sends traces.
+/// The progress of a peer's export of traces. Only the leader sends traces.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceStatus {
-    /// Runs that earlier entries have finished need no export.
+    /// The runs that finished before this log entry need no export any more.
     pub position: LogIndex,
     /// Why the last request failed, if it did.
     pub failure: Option<TraceFailure>,
@@ -87,6 +95,7 @@ pub enum TraceFailure {
 /// The CAs that a node uses, each by its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaStatus {
+    /// The CAs whose certificates the node accepts.
     pub trusted: BTreeSet<[u8; 32]>,
     /// The CA of the node's own certificate.
     pub issuer: [u8; 32],
@@ -111,14 +120,16 @@ impl CaStatus {
 /// What is wrong with the workers that have linked to a peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerTroubles {
+    /// The workers that have no link to the peer now.
     pub unlinked: Vec<NodeId>,
     pub obstacles: Vec<(NodeId, Obstacle)>,
     /// The workers with wrong clocks. See [`Checkup::clock_error_millis`].
     pub clock_errors: SinceFormat<4, Vec<(NodeId, i64)>>,
-    /// The size of a worker's log for which the peer has recently had no room, and still has none. Otherwise 0.
+    /// The size of a worker's log that the peer has recently refused, if it still has no room for it.
+    /// Otherwise 0.
     pub refused_log_bytes: SinceFormat<4, u64>,
-    /// See [`CaStatus::is_behind`].
+    /// The workers whose CAs lag behind the peer's. See [`CaStatus::is_behind`].
     pub without_ca: SinceFormat<4, Vec<NodeId>>,
-    /// With many workers, tasks that work are left out first.
+    /// The workers' background tasks. If there is no room for all, the healthy ones are left out first.
     pub tasks: SinceFormat<5, Vec<(NodeId, TaskReport)>>,
 }

@@ -10,12 +10,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {
     DiskFull,
+    /// The node lacks this key, and so cannot open the secrets of jobs.
     MissingKey(KeyId),
     /// The firewall rules for jobs cannot be set, for this reason.
     Firewall(String),
     /// The node's driver has failed, or its host has no room. Holds the reason. Since release 0.4.
     Driver(String),
-    /// Names the folders of earlier jobs that stay on the driver's host. The node still works. Since release 0.5.
+    /// Names the folders of earlier jobs that stay on the driver's host. The node still works. Since release
+    /// 0.5.
     Leftovers(String),
 }
 
@@ -34,7 +36,7 @@ impl fmt::Display for Obstacle {
 }
 
 impl Obstacle {
-    /// Returns whether the node takes no jobs because of it.
+    /// Returns whether the node takes no jobs because of this obstacle.
     #[must_use]
     pub fn makes_unfit(&self) -> bool {
         !matches!(self, Self::Leftovers(_))
@@ -60,7 +62,7 @@ impl Obstacle {
     }
 }
 
-/// A callback that lists the reasons why this node cannot run jobs. The default lists none.
+/// A callback that lists this node's present obstacles. The default lists none.
 #[derive(Clone)]
 pub struct Fitness(Arc<dyn Fn() -> Vec<Obstacle> + Send + Sync>);
 
@@ -74,8 +76,10 @@ impl Fitness {
     #[must_use]
     pub fn with_check(self, check: impl Fn() -> Option<Obstacle> + Send + Sync + 'static) -> Self {
         Self::new(move || {
-            let mut obstacles = self.0();
+            let mut obstacles = self.all_obstacles();
             obstacles.extend(check());
+
+            // The sort is stable, and `false` comes first.
             obstacles.sort_by_key(|obstacle| *obstacle != Obstacle::DiskFull);
             obstacles.dedup();
             obstacles
@@ -85,13 +89,18 @@ impl Fitness {
     /// Returns why the node takes no jobs.
     #[must_use]
     pub fn obstacles(&self) -> Vec<Obstacle> {
-        self.0().into_iter().filter(Obstacle::makes_unfit).collect()
+        self.all_obstacles().into_iter().filter(Obstacle::makes_unfit).collect()
     }
 
-    /// Also returns what only health shows, if the peers of a cluster at `release` can read it.
+    /// Returns the obstacles for the node's health report. Those that leave the node fit are included only if
+    /// all peers of a cluster at `release` can decode them.
     #[must_use]
     pub fn report(&self, release: Release) -> Vec<Obstacle> {
-        if release.has(Capability::TaskReports) { self.0() } else { self.obstacles() }
+        if release.has(Capability::TaskReports) { self.all_obstacles() } else { self.obstacles() }
+    }
+
+    fn all_obstacles(&self) -> Vec<Obstacle> {
+        (self.0)()
     }
 }
 

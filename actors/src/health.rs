@@ -62,6 +62,7 @@ pub enum ActorProblem {
     GivenUp { child: &'static str, last: String },
 }
 
+/// What stays the same across the restarts of a child.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct ChildInfo {
@@ -90,13 +91,14 @@ pub struct Actor {
 
 struct ChildRecord {
     info: ChildInfo,
-    up: bool,
-    given_up: bool,
+    limit: RestartLimit,
+    is_up: bool,
+    is_given_up: bool,
+    /// When the child last started or ended.
     since: Timestamp,
     total_restarts: u64,
+    /// The restarts that were within the window when the child last ended.
     restarts: VecDeque<Instant>,
-    max_restarts: usize,
-    window: Duration,
     last_failure: String,
 }
 
@@ -104,14 +106,49 @@ impl ChildRecord {
     fn new(info: &ChildInfo, limit: RestartLimit) -> Self {
         Self {
             info: info.clone(),
-            up: true,
-            given_up: false,
+            limit,
+            is_up: true,
+            is_given_up: false,
             since: clock::now(),
             total_restarts: 0,
             restarts: VecDeque::new(),
-            max_restarts: limit.max_restarts,
-            window: limit.window,
             last_failure: String::new(),
+        }
+    }
+
+    fn recent_restarts(&self, now: Instant) -> usize {
+        self.restarts.iter().filter(|at| now.duration_since(**at) <= self.limit.window).count()
+    }
+
+    fn is_storm(&self, restarts: usize) -> bool {
+        restarts > self.limit.max_restarts / 2
+    }
+
+    fn status(&self, now: Instant) -> ActorStatus {
+        let restarts = self.recent_restarts(now);
+        let last = self.last_failure.clone();
+
+        if self.is_up {
+            ActorStatus::Running { restarts, storm: self.is_storm(restarts), last }
+        } else if self.is_given_up {
+            ActorStatus::GivenUp { last }
+        } else {
+            ActorStatus::Restarting { restarts, last }
+        }
+    }
+
+    fn problem(&self, now: Instant) -> Option<ActorProblem> {
+        let child = self.info.name;
+        let restarts = self.recent_restarts(now);
+        let window = self.limit.window;
+        let last = self.last_failure.clone();
+
+        if !self.is_up {
+            Some(ActorProblem::Down { child, restarts, window, last })
+        } else if self.is_storm(restarts) {
+            Some(ActorProblem::Storm { child, restarts, window, last })
+        } else {
+            None
         }
     }
 }
@@ -134,6 +171,7 @@ impl fmt::Debug for StatusBoard {
     }
 }
 
+/// How often a child may be restarted within a window of time.
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
 pub struct RestartLimit {
@@ -147,11 +185,13 @@ impl StatusBoard {
     pub fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
         let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
-        let again = u64::from(!record.up);
-        (record.up, record.since) = (true, clock::now());
-        record.total_restarts += again;
+        let new_restarts = if record.is_up { 0 } else { 1 };
+        record.is_up = true;
+        record.since = clock::now();
+        record.total_restarts += new_restarts;
+
         // Export the counter even at zero, so that monitoring sees the first restart as a change.
-        counter!(ACTOR_RESTARTS, "actor" => child.name).increment(again);
+        counter!(ACTOR_RESTARTS, "actor" => child.name).increment(new_restarts);
         update_down_gauge(&inner);
     }
 
@@ -167,8 +207,11 @@ impl StatusBoard {
     ) {
         let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
-        (record.up, record.since, record.restarts, record.last_failure) =
-            (false, clock::now(), restarts, last);
+        record.is_up = false;
+        record.since = clock::now();
+        record.restarts = restarts;
+        record.last_failure = last;
+
         update_down_gauge(&inner);
     }
 
@@ -177,8 +220,11 @@ impl StatusBoard {
     pub fn record_given_up(&self, child: &'static str, why: String) {
         let mut inner = self.0.lock();
         if let Some(record) = inner.children.get_mut(child) {
-            (record.up, record.given_up, record.last_failure) = (false, true, why.clone());
+            record.is_up = false;
+            record.is_given_up = true;
+            record.last_failure = why.clone();
         }
+
         inner.given_up.get_or_insert(ActorProblem::GivenUp { child, last: why });
         update_down_gauge(&inner);
     }
@@ -221,10 +267,14 @@ impl StatusBoard {
     #[doc(hidden)]
     pub fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
         let inner = self.0.lock();
-        let problem = |(child, record): (&&'static str, &ChildRecord)| record.problem(child, now);
-        let first =
-            |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(problem);
-        inner.given_up.clone().or_else(|| first(true)).or_else(|| first(false))
+        if inner.given_up.is_some() {
+            return inner.given_up.clone();
+        }
+
+        // A child that is down is worse than one that keeps failing.
+        let down = inner.children.values().filter(|record| !record.is_up);
+        let up = inner.children.values().filter(|record| record.is_up);
+        down.chain(up).find_map(|record| record.problem(now))
     }
 
     /// Returns why a supervisor first gave up on a child, if one did. The node exits with this reason.
@@ -235,35 +285,6 @@ impl StatusBoard {
 }
 
 fn update_down_gauge(inner: &Inner) {
-    gauge!(ACTORS_DOWN).set(inner.children.values().filter(|record| !record.up).count() as f64);
-}
-
-impl ChildRecord {
-    fn recent_restarts(&self, now: Instant) -> usize {
-        self.restarts.iter().filter(|at| now.duration_since(**at) <= self.window).count()
-    }
-
-    fn is_storm(&self, restarts: usize) -> bool {
-        restarts > self.max_restarts / 2
-    }
-
-    fn status(&self, now: Instant) -> ActorStatus {
-        let restarts = self.recent_restarts(now);
-        let last = self.last_failure.clone();
-        match (self.up, self.given_up) {
-            (true, _) => ActorStatus::Running { restarts, storm: self.is_storm(restarts), last },
-            (false, false) => ActorStatus::Restarting { restarts, last },
-            (false, true) => ActorStatus::GivenUp { last },
-        }
-    }
-
-    fn problem(&self, child: &'static str, now: Instant) -> Option<ActorProblem> {
-        let restarts = self.recent_restarts(now);
-        let window = self.window;
-        let last = self.last_failure.clone();
-        match self.up {
-            false => Some(ActorProblem::Down { child, restarts, window, last }),
-            true => self.is_storm(restarts).then_some(ActorProblem::Storm { child, restarts, window, last }),
-        }
-    }
+    let down = inner.children.values().filter(|record| !record.is_up).count();
+    gauge!(ACTORS_DOWN).set(down as f64);
 }

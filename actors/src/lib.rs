@@ -1,5 +1,13 @@
-//! The actors of a node: the queue with its scheduler, the runners of attempts, and the gateway to other
-//! nodes.
+//! The supervision tree of a node. docs/internals/actors.md has a picture of it.
+//!
+//! Start at [`root`], which builds the tree from three parts:
+//!
+//! - [`gateway`] carries requests between nodes.
+//! - [`leader`] works only while this node leads. It runs the job [`queue`], talks to [`forges`], and does
+//!   the cluster's [`upkeep`].
+//! - [`runner`] runs the attempts that the leader has placed on this node.
+//!
+//! [`supervisor`], [`mailbox`] and [`health`] are what all actors are built with.
 
 pub mod announce;
 pub mod bulk;
@@ -19,6 +27,7 @@ pub mod runner;
 pub mod shells;
 pub mod supervisor;
 mod upkeep;
+mod wakeups;
 
 pub use raft_store::replica;
 
@@ -32,10 +41,10 @@ pub mod internals {
     };
     pub use crate::gateway::envelope::{decode, encode};
     pub use crate::health::{ChildInfo, RestartLimit};
+    pub use crate::queue::cron::schedule_times;
     pub use crate::queue::expansions::{Action, plan_actions};
+    pub use crate::queue::granted_leases::Leases;
     pub use crate::queue::intents::{Intent, Intents};
-    pub use crate::queue::leases::Leases;
-    pub use crate::queue::timer::missed_and_next_times;
     pub use crate::runner::margin::{ClockReading, HALF_LIFE, Margin};
     pub use crate::runner::reaper::parse_directory_name;
     pub use crate::upkeep::resealing::{UnreadableSecrets, reseal_commands};

@@ -1,6 +1,10 @@
 //! Mailboxes whose length is known, and tasks that report to their actor with a message.
 //!
-//! ractor's mailboxes are unbounded and do not report how many messages wait in them.
+//! ractor's mailboxes are unbounded and do not report how many messages wait in them. So an [`Address`] wraps
+//! each message in a [`Mail`], which counts towards the actor's [`Backlog`] for as long as it exists.
+//!
+//! A handler must not wait for long work. It spawns that work in its [`Tasks`], and gets the result as a
+//! message.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -36,23 +40,27 @@ impl<M> Mail<M> {
     }
 }
 
-struct BacklogGuard(Backlog);
+/// Adds one to a backlog until it is dropped.
+struct BacklogGuard {
+    backlog: Backlog,
+}
 
 impl BacklogGuard {
     fn new(backlog: &Backlog) -> Self {
         backlog.0.fetch_add(1, Ordering::Relaxed);
-        Self(backlog.clone())
+        Self { backlog: backlog.clone() }
     }
 }
 
 impl Drop for BacklogGuard {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
+        self.backlog.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl<M: Send + 'static> ractor::Message for Mail<M> {}
 
+/// Sends counted messages to one instance of an actor.
 pub(crate) struct Address<M: Send + 'static> {
     actor: ActorRef<Mail<M>>,
     backlog: Backlog,
@@ -85,7 +93,8 @@ impl<M: Send + 'static> Address<M> {
 
     /// Returns false when the actor no longer accepts messages.
     pub(crate) fn send(&self, message: M) -> bool {
-        self.actor.cast(Mail { message, _waiting: BacklogGuard::new(&self.backlog) }).is_ok()
+        let mail = Mail { message, _waiting: BacklogGuard::new(&self.backlog) };
+        self.actor.cast(mail).is_ok()
     }
 }
 
@@ -110,6 +119,7 @@ impl<M: Send + 'static> AddressSlot<M> {
         *self.0.lock() = Some(address);
     }
 
+    /// Returns the address of the latest instance, which may have ended. None before the first start.
     pub(crate) fn find(&self) -> Option<Address<M>> {
         self.0.lock().clone()
     }
@@ -135,18 +145,17 @@ impl<M: Send + 'static> Tasks<M> {
     ) {
         // Release the memory of finished tasks.
         while self.running.try_join_next().is_some() {}
+
         let name = self.name;
         let address = self.address.clone();
         self.running.spawn(async move {
-            let why = match AssertUnwindSafe(work).catch_unwind().await {
+            match AssertUnwindSafe(work).catch_unwind().await {
                 Ok(Ok(message)) => {
                     address.send(message);
-                    return;
                 }
-                Ok(Err(error)) => error.to_string(),
-                Err(panic) => Failure::panicked(name, &*panic).to_string(),
-            };
-            address.cell().stop(Some(why));
+                Ok(Err(error)) => address.cell().stop(Some(error.to_string())),
+                Err(panic) => address.cell().stop(Some(Failure::panicked(name, &*panic).to_string())),
+            }
         });
     }
 

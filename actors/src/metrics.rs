@@ -17,26 +17,32 @@ pub const QUEUE_DEPTH: &str = "troupe_queue_jobs";
 pub const QUEUE_OLDEST: &str = "troupe_queue_oldest_seconds";
 pub const QUEUE_BOUND: &str = "troupe_queue_wait_bound_seconds";
 pub const QUEUE_OVERDUE: &str = "troupe_queue_overdue_seconds";
+
 pub const POOL_UNMET_JOBS: &str = "troupe_pool_unmet_jobs";
 pub const POOL_WANTED_NODES: &str = "troupe_pool_wanted_nodes";
 pub const POOL_NODES: &str = "troupe_pool_nodes";
 pub const POOL_MACHINES_ADDED: &str = "troupe_pool_machines_added_total";
 pub const POOL_MACHINES_UNUSED: &str = "troupe_pool_machines_unused_total";
 pub const POOL_PROVIDER_FAILURES: &str = "troupe_pool_provider_failures_total";
+
 pub const PLAN_SECONDS: &str = "troupe_plan_seconds";
 pub const RESERVATIONS: &str = "troupe_reservations_total";
 pub const PREEMPTIONS: &str = "troupe_preemptions_total";
+
 pub const INTENT_SECONDS: &str = "troupe_intent_seconds";
 pub const QUEUED_SECONDS: &str = "troupe_job_queued_seconds";
 pub const PLACED_SECONDS: &str = "troupe_job_placed_seconds";
 pub const RUN_SECONDS: &str = "troupe_job_run_seconds";
+
 pub const PEERS_UP: &str = "troupe_peers_up";
 pub const GATEWAY_REFUSED: &str = "troupe_gateway_refused_total";
+
 pub const NODES_LOST: &str = "troupe_nodes_lost_total";
 pub const SELF_FENCED: &str = "troupe_self_fenced_total";
 pub const LEASE_MARGIN: &str = "troupe_lease_margin_seconds";
 pub const STALL: &str = "troupe_stall_seconds";
 pub const CLOCK_LAG: &str = "troupe_clock_lag_ratio";
+
 pub const ACTOR_RESTARTS: &str = "troupe_actor_restarts_total";
 pub const ACTORS_DOWN: &str = "troupe_actors_down";
 
@@ -47,9 +53,18 @@ pub const NOTIFICATIONS_PENDING: &str = "troupe_notifications_pending";
 pub const NOTIFICATIONS_OLDEST: &str = "troupe_notifications_oldest_seconds";
 pub const NOTIFICATIONS_SENT: &str = "troupe_notifications_sent_total";
 
+// The values of the label `outcome` of `OUTBOX_SENT` and `NOTIFICATIONS_SENT`.
+pub(crate) const SENT_ACCEPTED: &str = "told";
+pub(crate) const SENT_TO_RETRY: &str = "again";
+pub(crate) const SENT_GIVEN_UP: &str = "never";
+
 /// Returns the age of the oldest timestamp, or 0 if there is none.
 pub(crate) fn age_seconds(state: &ClusterState, times: impl Iterator<Item = Timestamp>) -> f64 {
-    times.min().map_or(0, |at| clock::now().max(state.now).millis_since(at)) as f64 / 1000.0
+    times.min().map_or(0.0, |oldest| seconds_between(oldest, clock::now().max(state.now)))
+}
+
+pub(crate) fn seconds_between(start: Timestamp, end: Timestamp) -> f64 {
+    end.millis_since(start) as f64 / 1000.0
 }
 
 pub(crate) fn record_job_counts(counts: &JobCounts) {
@@ -76,6 +91,7 @@ pub fn describe() {
         Unit::Seconds,
         "How long the oldest queued job has been waiting. Recorded by the leader"
     );
+
     describe_histogram!(
         INTENT_SECONDS,
         Unit::Seconds,
@@ -84,11 +100,13 @@ pub fn describe() {
     describe_histogram!(QUEUED_SECONDS, Unit::Seconds, "Time from queued to placed");
     describe_histogram!(PLACED_SECONDS, Unit::Seconds, "Time from placed to started");
     describe_histogram!(RUN_SECONDS, Unit::Seconds, "Time from started to finished");
+
     describe_gauge!(PEERS_UP, "Ready sessions with other nodes");
     describe_counter!(
         GATEWAY_REFUSED,
         "Requests and sessions refused because a peer claimed to be another node than its certificate names"
     );
+
     describe_counter!(NODES_LOST, "Nodes lost because their lease expired. Recorded by the leader");
     describe_counter!(
         REPORTS_REFUSED,
@@ -112,9 +130,12 @@ pub fn describe() {
         CLOCK_LAG,
         "Lower bound of how much faster the leader's clock runs than this node's, as a ratio"
     );
+
     describe_counter!(ACTOR_RESTARTS, "Restarts of this node's supervised actors, by actor");
     describe_gauge!(ACTORS_DOWN, "Supervised actors of this node that are not running");
+
     describe_disk_space();
+    describe_pools();
     describe_plans();
     describe_messages();
     start_at_zero();
@@ -136,10 +157,12 @@ fn describe_disk_space() {
         Unit::Bytes,
         "Limit for the images, volumes and mirrors that this node brought"
     );
+
     describe_gauge!(TRASH_WAITING, "Directories of ended attempts that are still to be deleted");
     describe_counter!(TRASH_DELETED, "Directories of ended attempts that were deleted in the background");
     describe_gauge!(PREPARED_READY, "Spares and warm containers that wait for a job");
     describe_counter!(PREPARED_REQUESTS, "Times that a job asked for a spare or a warm container");
+
     for kind in ["checkout", "cache", "snapshot", "container"] {
         gauge!(PREPARED_READY, "kind" => kind).increment(0);
         for result in ["hit", "miss"] {
@@ -151,6 +174,7 @@ fn describe_disk_space() {
             counter!(EVICTIONS, "kind" => kind, "reason" => reason.as_str()).increment(0);
         }
     }
+
     for name in [ENGINE_USED, ENGINE_BUDGET, TRASH_WAITING] {
         gauge!(name).increment(0);
     }
@@ -164,7 +188,8 @@ pub(crate) fn start_pool_at_zero(pool: &str) {
     }
 }
 
-fn describe_plans() {
+/// Describes the metrics of pools, and exports the initial zero values of the default pool.
+fn describe_pools() {
     describe_gauge!(
         POOL_UNMET_JOBS,
         "Queued jobs that would start if the pool had more nodes. Recorded by the leader"
@@ -177,6 +202,7 @@ fn describe_plans() {
     for name in [POOL_UNMET_JOBS, POOL_WANTED_NODES, POOL_NODES] {
         gauge!(name, "pool" => domain::DEFAULT_POOL).set(0.0);
     }
+
     describe_counter!(POOL_MACHINES_ADDED, "Machines that the pool has asked for. Recorded by the leader");
     describe_counter!(
         POOL_MACHINES_UNUSED,
@@ -184,6 +210,9 @@ fn describe_plans() {
     );
     describe_counter!(POOL_PROVIDER_FAILURES, "Failed calls of the pool's provider. Recorded by the leader");
     start_pool_at_zero(domain::DEFAULT_POOL);
+}
+
+fn describe_plans() {
     describe_gauge!(
         QUEUE_BOUND,
         Unit::Seconds,
@@ -213,6 +242,7 @@ fn describe_messages() {
         OUTBOX_SENT,
         "Commit statuses sent, by forge and outcome: told (accepted), again (to be retried), never (refused)"
     );
+
     describe_gauge!(NOTIFICATIONS_PENDING, "Notifications that are still to be sent. Recorded by the leader");
     describe_gauge!(
         NOTIFICATIONS_OLDEST,
@@ -228,11 +258,14 @@ fn describe_messages() {
 /// Exports zero for events that never happened, so that monitoring sees the first one as a change.
 fn start_at_zero() {
     record_job_counts(&JobCounts::default());
-    for outcome in [Outcome::Succeeded, Outcome::Failed, Outcome::Cancelled, Outcome::TimedOut, Outcome::Lost]
-    {
+
+    let attempt_outcomes =
+        [Outcome::Succeeded, Outcome::Failed, Outcome::Cancelled, Outcome::TimedOut, Outcome::Lost];
+    for outcome in attempt_outcomes {
         counter!(ATTEMPTS, "outcome" => outcome.as_str()).increment(0);
     }
-    for outcome in ["told", "again", "never"] {
+
+    for outcome in [SENT_ACCEPTED, SENT_TO_RETRY, SENT_GIVEN_UP] {
         for forge in Forge::ALL {
             counter!(OUTBOX_SENT, "forge" => forge.as_str(), "outcome" => outcome).increment(0);
         }
@@ -240,6 +273,7 @@ fn start_at_zero() {
             counter!(NOTIFICATIONS_SENT, "channel" => channel, "outcome" => outcome).increment(0);
         }
     }
+
     for name in [
         QUEUE_OLDEST,
         QUEUE_BOUND,
@@ -251,7 +285,9 @@ fn start_at_zero() {
     ] {
         gauge!(name).increment(0);
     }
+
     for name in [PLAN_SECONDS, QUEUED_SECONDS, PLACED_SECONDS, RUN_SECONDS] {
+        // Creating the handle registers the histogram.
         drop(histogram!(name));
     }
     for name in

@@ -1,4 +1,7 @@
-//! Calls the commands and webhooks that create, list and delete machines (docs/operations/pools.md).
+//! Calls the providers that create, list and delete the machines of elastic pools (docs/operations/pools.md).
+//!
+//! A provider is an operator's command or webhook. Each call has an action and some named fields, and both
+//! kinds of provider get the same ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,6 +15,8 @@ use serde_json::{Value, json};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_ANSWER_BYTES: usize = 1 << 20;
+/// How much of an invalid machine name an error repeats.
+const MAX_QUOTED_NAME: usize = 80;
 
 #[derive(Debug, Clone)]
 pub enum Provider {
@@ -53,12 +58,13 @@ enum CallFailure {
 #[derive(Debug, Clone, Default)]
 pub struct Providers {
     pub by_name: Arc<BTreeMap<String, Provider>>,
-    /// Has the CA that the tokens of new machines pin.
+    /// This node's identity. The join token of a new machine holds the fingerprint of its CA.
     pub identity: Option<transport::Identity>,
 }
 
 impl Providers {
-    /// Asks a pool's provider for the machines of any cluster, such as one that is gone.
+    /// Asks a pool's provider for the machines of `cluster`. That need not be this cluster, and may no longer
+    /// exist.
     pub async fn list_machines(
         &self,
         cluster: Option<ClusterId>,
@@ -67,9 +73,10 @@ impl Providers {
         PoolProvider { providers: self.clone(), cluster, pool: Arc::clone(pool) }.list().await
     }
 
-    /// Finds a mistyped name or path before a pool depends on it.
+    /// Checks that the provider is configured and that its file exists, before a pool depends on it.
     pub async fn check(&self, name: &str) -> Result<(), ProviderError> {
         let file = match self.by_name.get(name) {
+            // A program without a directory is looked up in PATH when it is called.
             Some(Provider::Command { program, .. }) if !program.contains('/') => return Ok(()),
             Some(Provider::Command { program, .. }) => Path::new(program),
             Some(Provider::Webhook { secret_file, .. }) => secret_file,
@@ -78,12 +85,13 @@ impl Providers {
                 return Err(ProviderError::Unknown { name: name.to_owned(), known });
             }
         };
-        let found = tokio::fs::metadata(file).await;
-        found.map(drop).map_err(|error| ProviderError::UnusableFile {
-            name: name.to_owned(),
-            file: file.to_owned(),
-            error,
-        })
+
+        match tokio::fs::metadata(file).await {
+            Ok(_) => Ok(()),
+            Err(error) => {
+                Err(ProviderError::UnusableFile { name: name.to_owned(), file: file.to_owned(), error })
+            }
+        }
     }
 }
 
@@ -97,7 +105,12 @@ pub(crate) struct PoolProvider {
 impl PoolProvider {
     pub(crate) async fn create(&self, machine: &NodeName, token: &str) -> Result<(), ProviderError> {
         let size = self.pool.capacity.resources;
-        let fields = json!({ "machine": machine.as_str(), "join": token, "cpu_millis": size.cpu_millis, "memory_mib": size.memory_mib });
+        let fields = json!({
+            "machine": machine.as_str(),
+            "join": token,
+            "cpu_millis": size.cpu_millis,
+            "memory_mib": size.memory_mib,
+        });
         self.call("create", fields).await.map(drop)
     }
 
@@ -106,57 +119,77 @@ impl PoolProvider {
     }
 
     pub(crate) async fn list(&self) -> Result<BTreeSet<NodeName>, ProviderError> {
-        let names = self.call("list", json!({})).await?;
-        let wrong = |name| ProviderError::NotMachineName { found: common::text::shorten(name, 80) };
-        names.split_whitespace().map(|name| name.parse().map_err(|_| wrong(name))).collect()
+        let output = self.call("list", json!({})).await?;
+
+        let mut names = BTreeSet::new();
+        for word in output.split_whitespace() {
+            let Ok(name) = word.parse() else {
+                return Err(ProviderError::NotMachineName {
+                    found: common::text::shorten(word, MAX_QUOTED_NAME),
+                });
+            };
+            names.insert(name);
+        }
+        Ok(names)
     }
 
+    /// Calls the provider, and returns its output. `fields` is a JSON object with the fields of this action.
     async fn call(&self, action: &'static str, mut fields: Value) -> Result<String, ProviderError> {
         let name = self.pool.provider.as_deref().unwrap_or_default();
-        let provider = self.providers.by_name.get(name);
-        let provider = provider.ok_or_else(|| ProviderError::NotOnLeader { name: name.to_owned() })?;
+        let Some(provider) = self.providers.by_name.get(name) else {
+            return Err(ProviderError::NotOnLeader { name: name.to_owned() });
+        };
+
         fields["action"] = action.into();
         fields["cluster"] = self.cluster.map(|id| id.to_string().to_lowercase()).into();
         fields["pool"] = self.pool.name().as_str().into();
+
         let answer = match provider {
-            Provider::Command { program, arguments } => run(program, arguments, action, &fields).await,
-            Provider::Webhook { url, secret_file } => post(url, secret_file, &fields).await,
+            Provider::Command { program, arguments } => {
+                run_command(program, arguments, action, &fields).await
+            }
+            Provider::Webhook { url, secret_file } => post_webhook(url, secret_file, &fields).await,
         };
         answer.map_err(|failure| {
-            let why = failure.to_string();
-            let why = fields["join"].as_str().map_or(why.clone(), |token| why.replace(token, "***"));
+            let mut why = failure.to_string();
+            if let Some(join_token) = fields["join"].as_str() {
+                why = why.replace(join_token, "***");
+            }
             ProviderError::Failed { action, quote: Program::quote(&why) }
         })
     }
 }
 
-async fn run(
+async fn run_command(
     program: &str,
     arguments: &[String],
     action: &str,
     fields: &Value,
 ) -> Result<String, CallFailure> {
-    let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
-    let fields = fields.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), text(value)));
+    let mut text_fields = Vec::new();
+    for (name, value) in fields.as_object().into_iter().flatten() {
+        // A string goes without its JSON quotes.
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        text_fields.push((name.as_str(), text));
+    }
+
     let program = Program { path: program.to_owned(), arguments: arguments.to_vec() };
-    Ok(program.call(action, &Vec::from_iter(fields), CALL_TIMEOUT).await?)
+    Ok(program.call(action, &text_fields, CALL_TIMEOUT).await?)
 }
 
-async fn post(url: &str, secret_file: &Path, fields: &Value) -> Result<String, CallFailure> {
-    let secret = tokio::fs::read_to_string(secret_file)
+async fn post_webhook(url: &str, secret_file: &Path, fields: &Value) -> Result<String, CallFailure> {
+    let secret_text = tokio::fs::read_to_string(secret_file)
         .await
         .map_err(|error| CallFailure::Secret { file: secret_file.to_owned(), error })?;
-    let id = format!("{:032x}", rand::random::<u128>());
-    let answer =
-        notify::post_signed(url, common::text::trim_secret(&secret), &id, fields.to_string(), CALL_TIMEOUT)
-            .await
-            .map_err(|error| CallFailure::Unsent(error.into()))?;
+    let secret = common::text::trim_secret(&secret_text);
+
+    let message_id = format!("{:032x}", rand::random::<u128>());
+    let answer = notify::post_signed(url, secret, &message_id, fields.to_string(), CALL_TIMEOUT)
+        .await
+        .map_err(|error| CallFailure::Unsent(error.into()))?;
+
     let status = answer.status();
-    let text =
-        String::from_utf8_lossy(&egress::http::read_body_prefix(answer, MAX_ANSWER_BYTES).await).into_owned();
-    if status.is_success() {
-        Ok(text)
-    } else {
-        Err(CallFailure::Status { status: status.to_string(), body: text })
-    }
+    let bytes = egress::http::read_body_prefix(answer, MAX_ANSWER_BYTES).await;
+    let body = String::from_utf8_lossy(&bytes).into_owned();
+    if status.is_success() { Ok(body) } else { Err(CallFailure::Status { status: status.to_string(), body }) }
 }

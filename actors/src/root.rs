@@ -1,36 +1,41 @@
-//! Starts a node's actors: gateway, queue and runners under one supervisor.
+//! Starts a node's actors under one root supervisor, and passes the requests of other nodes on to them.
 //!
-//! All dependencies are passed in through [`ActorDependencies`].
+//! [`start`] takes all dependencies as [`ActorDependencies`]. It returns a [`Handle`], with which the node
+//! reaches the actors and stops them. A worker starts only a part of the tree ([`start_worker`]).
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use attempt::work::Work;
 use domain::{BootId, NodeId, Refusal, Reply};
 use futures::future::BoxFuture;
 use ractor::ActorRef;
 use replication::ClusterStorage;
-use state_machine::Command;
+use state_machine::{Command, SetDrain};
 use tokio::task::JoinHandle;
 
-use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request, WorkerHeartbeat};
+use crate::gateway::{
+    self, Answer, Gateway, Handler, LeaseAnswer, Outcome, PeerLinks, Rejection, Request, WorkerHeartbeat,
+};
 use crate::health::StatusBoard;
 use crate::leader;
 use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
 use crate::runner::{self, Runners, WorkflowSources};
 use crate::supervisor::{Child, Message, Policy, Supervisor};
-use attempt::work::Work;
 
 /// Maximum number of tries to tell the cluster that this node is leaving.
 const MAX_LEAVE_TRIES: u32 = 3;
 const LEAVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Answers the requests that need more than the actors. Set once the node runs.
+/// Answers the requests that the actors cannot, such as that for a health report. The node sets it once it
+/// runs ([`Handle::answer_other_requests`]).
 type OuterHandler = Arc<OnceLock<Handler>>;
 
 pub struct ActorDependencies {
     pub replica: SharedReplica,
+    /// Runs the attempts.
     pub work: Arc<dyn Work>,
     pub sources: WorkflowSources,
     /// Links to other nodes. None for a node that runs alone.
@@ -83,7 +88,7 @@ pub enum LeaveError {
     Propose(#[from] ProposeError),
 }
 
-/// Starts the gateway, the job queue, the runners and the replication tasks under one supervisor.
+/// Starts the gateway, the leader's children, the runners and the replication tasks under one supervisor.
 ///
 /// # Errors
 /// [`StartError`] when a child fails to start and its restart cannot be scheduled.
@@ -99,31 +104,41 @@ pub async fn start_worker(parts: ActorDependencies, peer: Handler) -> Result<Han
     start_tree(parts, Some(peer)).await
 }
 
+/// `peer` is set only on a worker, and then takes all its requests.
 async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<Handle, StartError> {
     let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
     let node = runner.facts.node;
     let boot = runner.facts.boot;
-    let handle_replica = Arc::clone(&replica);
     let storage = runner.storage.clone();
-    let blobs = storage.parts().blobs.clone();
-    // Remove leftover temporary files before any actor starts to write blobs.
-    let removed = tokio::task::spawn_blocking(move || blobs.remove_temporaries()).await;
-    if !matches!(removed, Ok(Ok(()))) {
-        tracing::warn!(?removed, "failed to remove half-written blobs");
-    }
+    let is_worker = peer.is_some();
+
+    // No actor may write blobs before this has ended.
+    remove_half_written_blobs(&storage).await;
+
+    // Create the handles through which the actors reach each other.
     let heartbeats = HeartbeatReceiver::default();
     let runners = Runners::new(Arc::clone(&replica), work, runner);
     let outer = OuterHandler::default();
-    let is_worker = peer.is_some();
     let handler = peer.unwrap_or_else(|| {
-        handler(Arc::clone(&replica), heartbeats.clone(), runners.clone(), Arc::clone(&outer))
+        let router = RequestRouter {
+            replica: Arc::clone(&replica),
+            heartbeats: heartbeats.clone(),
+            runners: runners.clone(),
+            outer: Arc::clone(&outer),
+        };
+        Arc::new(move |request| Box::pin(router.clone().answer(request)))
     });
     let (gateway, sessions) = Gateway::new(gateway, Arc::clone(&replica), handler, wire);
-    let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
+
+    // The children start in this order, and stop in the opposite one.
+    let mut children = Vec::new();
+    children.extend(sessions);
+    children.extend(bulk);
     if !is_worker {
-        children.extend(replication_tasks(storage.clone()));
+        children.push(blob_keeper(storage.clone()));
+        children.push(log_keeper(storage.clone()));
         children.push(leader::child(
-            replica,
+            Arc::clone(&replica),
             storage,
             gateway.clone(),
             heartbeats.clone(),
@@ -131,94 +146,107 @@ async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<H
             policy.clone(),
         ));
     }
-    let runner_arguments = (runners.clone(), gateway.clone(), sources);
-    children.push(Child::supervisor("runner supervisor", policy.clone(), move || {
-        let (runners, gateway, sources) = &runner_arguments;
-        runner::children(runners, gateway, sources)
-    }));
+    children.push(runner_supervisor(runners.clone(), gateway.clone(), sources, policy.clone()));
+
     let board = policy.board.clone();
     let (root, root_exit) =
         Supervisor::start(policy, children).await.map_err(|source| StartError { source })?;
-    Ok(Handle {
-        node,
-        boot,
-        replica: handle_replica,
-        root,
-        root_exit,
-        gateway,
-        runners,
-        heartbeats,
-        board,
-        outer,
+    Ok(Handle { node, boot, replica, root, root_exit, gateway, runners, heartbeats, board, outer })
+}
+
+async fn remove_half_written_blobs(storage: &ClusterStorage) {
+    let blobs = storage.parts().blobs.clone();
+    let removed = tokio::task::spawn_blocking(move || blobs.remove_temporaries()).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        tracing::warn!(?removed, "failed to remove half-written blobs");
+    }
+}
+
+/// Builds the task that maintains the copies of blobs, and the index of provenance statements.
+fn blob_keeper(storage: ClusterStorage) -> Child {
+    keeper("blob keeper", storage, |storage| {
+        Box::pin(async {
+            tokio::select! {
+                never = Box::pin(storage.maintain_blobs()) => never,
+                never = provenance::index::maintain(storage) => never,
+            }
+        })
     })
 }
 
-/// Builds the background tasks that maintain the replicas of blobs and of growing logs.
-fn replication_tasks(storage: ClusterStorage) -> [Child; 2] {
-    let keeper = |name, keep: fn(&ClusterStorage) -> BoxFuture<'_, Infallible>| {
-        let storage = storage.clone();
-        Child::task(name, move |stop| {
-            let storage = storage.clone();
-            Box::pin(async move {
-                stop.run_until_cancelled(keep(&storage)).await;
-                Ok(())
-            })
-        })
-    };
-    [
-        keeper("blob keeper", |storage| {
-            Box::pin(async {
-                tokio::select! {
-                    never = Box::pin(storage.maintain_blobs()) => never,
-                    never = provenance::index::maintain(storage) => never,
-                }
-            })
-        }),
-        keeper("log keeper", |storage| Box::pin(storage.maintain_logs())),
-    ]
+/// Builds the task that maintains the copies of growing logs.
+fn log_keeper(storage: ClusterStorage) -> Child {
+    keeper("log keeper", storage, |storage| Box::pin(storage.maintain_logs()))
 }
 
-fn handler(
+/// Builds a task that runs `maintain` until it is stopped.
+fn keeper(
+    name: &'static str,
+    storage: ClusterStorage,
+    maintain: fn(&ClusterStorage) -> BoxFuture<'_, Infallible>,
+) -> Child {
+    Child::task(name, move |stop| {
+        let storage = storage.clone();
+        Box::pin(async move {
+            stop.run_until_cancelled(maintain(&storage)).await;
+            Ok(())
+        })
+    })
+}
+
+fn runner_supervisor(runners: Runners, gateway: Gateway, sources: WorkflowSources, policy: Policy) -> Child {
+    Child::supervisor("runner supervisor", policy, move || runner::children(&runners, &gateway, &sources))
+}
+
+/// Passes each request that the gateway receives to the part of the node that answers it.
+#[derive(Clone)]
+struct RequestRouter {
     replica: SharedReplica,
     heartbeats: HeartbeatReceiver,
     runners: Runners,
     outer: OuterHandler,
-) -> Handler {
-    Arc::new(move |request| -> BoxFuture<'static, Outcome> {
-        let replica = Arc::clone(&replica);
-        let heartbeats = heartbeats.clone();
-        let runners = runners.clone();
-        let outer = Arc::clone(&outer);
-        Box::pin(async move {
-            match request {
-                // The gateway handles introductions itself.
-                Request::Ping | Request::Introduce { .. } => Ok(gateway::Answer::Done),
-                Request::StartAttempt { attempt, fence } => runners.start(attempt, fence).await,
-                Request::CancelAttempt { attempt, fence } => runners.cancel(attempt, fence).await,
-                Request::StartExpansion { delivery, fence } => runners.expand(delivery, fence).await,
-                Request::WriteToShell { id, input } => {
-                    Ok(gateway::Answer::ShellInput(runners.work().write_to_shell(id, input)))
-                }
-                Request::Absences => heartbeats.absences(&replica),
-                Request::Checkup | Request::WriteToWorkerShell { .. } | Request::PingWorker { .. } => {
-                    outer.get().ok_or(gateway::Rejection::Unavailable)?(request).await
-                }
-                Request::WorkerHeartbeats(all) => {
-                    let renew = |(node, WorkerHeartbeat { boot, holdings, slots })| match replica
-                        .state()
-                        .is_worker(node)
-                    {
-                        true => heartbeats.heartbeat(&replica, node, boot, holdings, slots),
-                        false => Err(gateway::Rejection::NotRegistered),
-                    };
-                    Ok(gateway::Answer::WorkerLeases(all.into_iter().map(renew).collect()))
-                }
-                Request::Heartbeat { node, boot, holdings, slots } => {
-                    heartbeats.heartbeat(&replica, node, boot, holdings, slots).map(gateway::Answer::Lease)
-                }
+}
+
+impl RequestRouter {
+    async fn answer(self, request: Request) -> Outcome {
+        match request {
+            // The gateway handles introductions itself.
+            Request::Ping | Request::Introduce { .. } => Ok(Answer::Done),
+
+            Request::StartAttempt { attempt, fence } => self.runners.start(attempt, fence).await,
+            Request::CancelAttempt { attempt, fence } => self.runners.cancel(attempt, fence).await,
+            Request::StartExpansion { delivery, fence } => self.runners.expand(delivery, fence).await,
+            Request::WriteToShell { id, input } => {
+                Ok(Answer::ShellInput(self.runners.work().write_to_shell(id, input)))
             }
-        })
-    })
+
+            Request::Heartbeat { node, boot, holdings, slots } => {
+                self.heartbeats.heartbeat(&self.replica, node, boot, holdings, slots).map(Answer::Lease)
+            }
+            Request::WorkerHeartbeats(heartbeats) => {
+                let leases = heartbeats
+                    .into_iter()
+                    .map(|(worker, heartbeat)| self.renew_worker_lease(worker, heartbeat));
+                Ok(Answer::WorkerLeases(leases.collect()))
+            }
+            Request::Absences => self.heartbeats.absences(&self.replica),
+
+            Request::Checkup | Request::WriteToWorkerShell { .. } | Request::PingWorker { .. } => {
+                let handler = self.outer.get().ok_or(Rejection::Unavailable)?;
+                handler(request).await
+            }
+        }
+    }
+
+    fn renew_worker_lease(&self, worker: NodeId, heartbeat: WorkerHeartbeat) -> LeaseAnswer {
+        // A peer may pass on the heartbeats of workers, but may not speak for another peer.
+        if !self.replica.state().is_worker(worker) {
+            return Err(Rejection::NotRegistered);
+        }
+
+        let WorkerHeartbeat { boot, holdings, slots } = heartbeat;
+        self.heartbeats.heartbeat(&self.replica, worker, boot, holdings, slots)
+    }
 }
 
 impl Handle {
@@ -248,29 +276,20 @@ impl Handle {
         let replica = Arc::clone(&self.replica);
         let runners = self.runners.clone();
         let node = self.node;
-        let life = Some(self.boot);
+        let boot = Some(self.boot);
+
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
-            let drain = Command::from(state_machine::SetDrain { node, drain: true, until, boot: life });
-            for left in (0..MAX_LEAVE_TRIES).rev() {
-                match replica.propose(drain.clone()).await {
-                    Ok(Reply::Refused(refusal)) => return Err(refusal.into()),
-                    Ok(_) => break,
-                    // The leader may have just handed over its leadership. A retry finds the new leader, and
-                    // repeating the command is harmless.
-                    Err(ProposeError::Unavailable | ProposeError::Unknown) if left > 0 => {
-                        tokio::time::sleep(LEAVE_RETRY_DELAY).await;
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
+            commit_drain(&replica, SetDrain { node, drain: true, until, boot }.into()).await?;
+
             runners.wait_until_idle().await;
             Ok(())
         }
     }
 
-    /// Lets this node answer [`Request::Checkup`] and the requests about its workers. Only the first call has an effect.
+    /// Lets this node answer [`Request::Checkup`] and the requests about its workers. Only the first call has
+    /// an effect.
     pub fn answer_other_requests(&self, handler: Handler) {
         self.outer.get_or_init(|| handler);
     }
@@ -293,6 +312,23 @@ impl Handle {
         drop(self.root.stop_and_wait(None, None).await);
         if !self.root_exit.is_finished() {
             drop((&mut self.root_exit).await);
+        }
+    }
+}
+
+async fn commit_drain(replica: &SharedReplica, drain: Command) -> Result<(), LeaveError> {
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        match replica.propose(drain.clone()).await {
+            Ok(Reply::Refused(refusal)) => return Err(refusal.into()),
+            Ok(_) => return Ok(()),
+            // The leader may have just handed over its leadership. A retry finds the new leader, and
+            // repeating the command is harmless.
+            Err(ProposeError::Unavailable | ProposeError::Unknown) if tries < MAX_LEAVE_TRIES => {
+                tokio::time::sleep(LEAVE_RETRY_DELAY).await;
+            }
+            Err(error) => return Err(error.into()),
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Connects a node that serves a person to the node that runs the job of their shell.
+//! Carries an interactive shell between two nodes: the one that the person is connected to, and the one that
+//! runs the job.
 //!
-//! Output takes a bulk link of its own, which has flow control and ends the shell when it breaks. Input takes the
-//! gateway, where a key needs no new connection.
+//! Output takes a bulk link of its own, which has flow control and ends the shell when it breaks. On that
+//! link, each event is a frame: its length in four bytes, and then its encoding. Input takes the gateway, so
+//! that a keystroke needs no new connection.
 
 use std::sync::Arc;
 
@@ -41,16 +43,18 @@ impl BulkService for ShellsAndStorage {
 
     fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         let BulkRequest::Shell { attempt, id } = wanted else { return self.storage.serve(wanted) };
+
         let frames = self.work.open_shell(attempt, id).map(|event| {
             let body = codec::encode(&event).map_err(std::io::Error::other)?;
-            Ok([&(body.len() as u32).to_be_bytes()[..], &body].concat().into())
+            let length = (body.len() as u32).to_be_bytes();
+            Ok([length.as_slice(), &body].concat().into())
         });
         std::future::ready(Ok(frames.boxed())).boxed()
     }
 }
 
-/// Opens a shell on the node that runs its attempt. The stream may end without a last event if that node is lost.
-/// Dropping it hangs the shell up.
+/// Opens a shell on the node that runs its attempt. The stream may end without a last event if that node is
+/// lost. Dropping it hangs the shell up.
 ///
 /// # Errors
 /// Fails if that node cannot be reached.
@@ -64,9 +68,11 @@ pub async fn open(
     if node == storage.parts().node {
         return Ok(runners.work().open_shell(attempt, id));
     }
+
     let bytes = storage.parts().peers.fetch(node, BulkRequest::Shell { attempt, id }).await?;
     let frames =
         LengthDelimitedCodec::builder().max_frame_length(MAX_EVENT_BYTES).new_read(StreamReader::new(bytes));
+
     let events = frames.map(|frame| {
         let frame = frame.map_err(|error| format!("lost the connection to the job's node: {error}"))?;
         codec::decode(&frame, MAX_EVENT_BYTES).map_err(|error| format!("cannot read the job's node: {error}"))
@@ -84,11 +90,13 @@ pub async fn write(
     id: ShellId,
     input: ShellInput,
 ) -> Result<InputResult, CallError> {
-    let (to, request) = match gateway.peer_of(node) {
+    // A worker can be reached only through its peer.
+    let (receiver, request) = match gateway.peer_of(node) {
         Some(peer) => (peer, Request::WriteToWorkerShell { worker: node, id, input }),
         None => (node, Request::WriteToShell { id, input }),
     };
-    match gateway.call(to, request).await? {
+
+    match gateway.call(receiver, request).await? {
         Answer::ShellInput(result) => Ok(result),
         other => Err(CallError::Envelope { node, why: format!("unexpected answer {other:?}") }),
     }

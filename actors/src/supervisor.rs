@@ -1,8 +1,11 @@
-//! A supervisor for ractor actors. Factories create the children. A child that ends is restarted with
-//! backoff, and the supervisor gives up when restarts are too frequent.
+//! A supervisor for ractor actors. It restarts a child that ends, with backoff, and gives up when restarts
+//! are too frequent.
+//!
+//! A [`Child`] is a name and a factory, which is called for each start. It can be an actor, a plain task, or
+//! another [`Supervisor`]. The [`Policy`] sets the delays and limits.
 //!
 //! By default, ractor stops a parent when a child exits, and reports nothing when `pre_start` fails. Here,
-//! both lead to a restart. Jitter is a function passed in, so that tests are deterministic.
+//! both lead to a restart.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -29,7 +32,7 @@ pub struct Policy {
     pub restarts: usize,
     pub window: Duration,
     /// Returns a random factor in `0.0..=1.0`, which scales each restart delay to between half and all of the
-    /// backoff.
+    /// backoff. Tests pass a constant function.
     pub jitter: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Where supervisors report their children's status.
     pub board: StatusBoard,
@@ -39,7 +42,8 @@ impl Policy {
     /// Returns the delay before a restart, given the number of `earlier` restarts within the window.
     fn delay(&self, earlier: usize) -> Duration {
         let full = Backoff::new(self.backoff_min, self.backoff_max).delay(earlier as u32);
-        full / 2 + (full / 2).mul_f64((self.jitter)().clamp(0.0, 1.0))
+        let jitter = (self.jitter)().clamp(0.0, 1.0);
+        full / 2 + (full / 2).mul_f64(jitter)
     }
 
     fn limit(&self) -> RestartLimit {
@@ -89,6 +93,20 @@ pub enum Failure {
     Panicked { child: &'static str, why: String },
 }
 
+impl Failure {
+    pub(crate) fn panicked(child: &'static str, panic: &(dyn Any + Send)) -> Self {
+        let why = panic_message(panic).unwrap_or_else(|| "(no message)".to_owned());
+        Self::Panicked { child, why }
+    }
+}
+
+/// Returns a panic's message, or None if the payload is not a string.
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<String> {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned())
+}
+
+/// Starts a child's actor, linked to the supervisor that is passed in.
 type ChildFactory = Box<dyn Fn(ActorCell) -> BoxFuture<'static, Result<ActorCell, SpawnErr>> + Send + Sync>;
 
 /// A supervised actor's name and the factory that creates the actor on each start.
@@ -117,10 +135,9 @@ impl Child {
                 Ok(child.get_cell())
             })
         };
-        // The type's name without path and type parameters.
-        let kind = std::any::type_name::<A>().split('<').next().unwrap_or_default();
-        let kind = kind.rsplit("::").next().unwrap_or_default();
-        Self { info: ChildInfo { name, kind, backlog: None }, start: Box::new(start) }
+
+        let info = ChildInfo { name, kind: short_type_name::<A>(), backlog: None };
+        Self { info, start: Box::new(start) }
     }
 
     /// Like [`Child::actor`], for an actor whose waiting messages are counted.
@@ -131,6 +148,7 @@ impl Child {
     {
         let backlog = Backlog::default();
         let actor_backlog = backlog.clone();
+
         let mut child = Self::actor(name, move || make(actor_backlog.clone()));
         child.info.backlog = Some(backlog);
         child
@@ -160,7 +178,13 @@ impl Child {
     }
 }
 
-/// Wraps one task in an actor, so that it is supervised.
+/// Returns a type's name without its path and type parameters.
+fn short_type_name<T>() -> &'static str {
+    let path = std::any::type_name::<T>().split('<').next().unwrap_or_default();
+    path.rsplit("::").next().unwrap_or_default()
+}
+
+/// Wraps one task in an actor, so that it is supervised. The actor ends when the task does.
 struct Task {
     name: &'static str,
 }
@@ -173,7 +197,7 @@ struct TaskState {
 }
 
 enum TaskMessage {
-    Over(Result<(), ActorProcessingErr>),
+    Ended(Result<(), ActorProcessingErr>),
 }
 
 impl ractor::Message for TaskMessage {}
@@ -190,6 +214,8 @@ impl Actor for Task {
     ) -> Result<TaskState, ActorProcessingErr> {
         let tracker = TaskTracker::new();
         let work = tracker.spawn(work);
+
+        // A second task waits for the first, so that it can report a panic too.
         let name = self.name;
         tracker.spawn(async move {
             let result = work.await.unwrap_or_else(|join| {
@@ -200,16 +226,17 @@ impl Actor for Task {
                 Err(failure.into())
             });
             // Sending fails only if the actor is already stopping, and then the task's end is expected.
-            drop(myself.cast(TaskMessage::Over(result)));
+            drop(myself.cast(TaskMessage::Ended(result)));
         });
         tracker.close();
+
         Ok(TaskState { tracker, _guard: stop.clone().drop_guard(), stop })
     }
 
     async fn handle(
         &self,
         myself: ActorRef<TaskMessage>,
-        TaskMessage::Over(result): TaskMessage,
+        TaskMessage::Ended(result): TaskMessage,
         _state: &mut TaskState,
     ) -> Result<(), ActorProcessingErr> {
         result?;
@@ -225,19 +252,6 @@ impl Actor for Task {
         state.stop.cancel();
         state.tracker.wait().await;
         Ok(())
-    }
-}
-
-/// Returns a panic's message, or None if the payload is not a string.
-pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<String> {
-    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned())
-}
-
-impl Failure {
-    pub(crate) fn panicked(child: &'static str, panic: &(dyn Any + Send)) -> Self {
-        let why = panic_message(panic).unwrap_or_else(|| "(no message)".to_owned());
-        Self::Panicked { child, why }
     }
 }
 
@@ -279,9 +293,12 @@ pub struct State {
     slots: Vec<Slot>,
 }
 
+/// A child, and what its supervisor knows about it.
 struct Slot {
     child: Child,
+    /// None while the child waits for its restart.
     running: Option<ActorCell>,
+    /// The times of the recent restarts, oldest first.
     restarts: VecDeque<Instant>,
 }
 
@@ -303,6 +320,8 @@ impl Supervisor {
         }
     }
 
+    /// Schedules the restart of a child that has ended for the reason `last`. Fails if it has ended too
+    /// often.
     fn handle_failure(
         &self,
         myself: &ActorRef<Message>,
@@ -311,10 +330,13 @@ impl Supervisor {
         last: String,
     ) -> Result<(), ActorProcessingErr> {
         slot.running = None;
+
+        // Only the restarts within the window count.
         let now = Instant::now();
         while slot.restarts.front().is_some_and(|at| now.duration_since(*at) > self.policy.window) {
             slot.restarts.pop_front();
         }
+
         let child = slot.child.info.name;
         let restarts = slot.restarts.len();
         let window = self.policy.window;
@@ -325,6 +347,7 @@ impl Supervisor {
             board.record_given_up(child, failure.to_string());
             return Err(failure.into());
         }
+
         let delay = self.policy.delay(restarts);
         tracing::warn!(child, why = last, ?delay, "actor ended; restarting it");
         slot.restarts.push_back(now);
@@ -335,8 +358,8 @@ impl Supervisor {
 }
 
 fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
-    let is_it = |slot: &Slot| slot.running.as_ref().is_some_and(|cell| cell.get_id() == id);
-    state.slots.iter_mut().enumerate().find(|(_, slot)| is_it(slot))
+    let runs_actor = |slot: &Slot| slot.running.as_ref().is_some_and(|cell| cell.get_id() == id);
+    state.slots.iter_mut().enumerate().find(|(_, slot)| runs_actor(slot))
 }
 
 /// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted: all
@@ -385,7 +408,9 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         let (id, why) = match event {
             SupervisionEvent::ActorFailed(cell, error) => {
-                if let Some((_, slot)) = find_slot(state, cell.get_id()).filter(|_| is_escalation(&error)) {
+                if is_escalation(&error)
+                    && let Some((_, slot)) = find_slot(state, cell.get_id())
+                {
                     let why = error.to_string();
                     self.policy.board.record_given_up(slot.child.info.name, why.clone());
                     return Err(Failure::Escalated { why }.into());
@@ -399,6 +424,7 @@ impl Actor for Supervisor {
             | SupervisionEvent::ProcessGroupChanged(_)
             | SupervisionEvent::PidLifecycleEvent(_) => return Ok(()),
         };
+
         match find_slot(state, id) {
             Some((index, slot)) => self.handle_failure(&myself, slot, index, why),
             None => Ok(()),
@@ -413,6 +439,7 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         for slot in state.slots.iter_mut().rev() {
             if let Some(cell) = slot.running.take() {
+                // Unlink first, so that the end of the child is not reported as a failure.
                 cell.unlink(myself.get_cell());
                 // An error only means that the child had already stopped.
                 drop(cell.stop_and_wait(None, None).await);

@@ -1,46 +1,56 @@
-//! Runs one watcher for each connection while this node leads, so that a slow forge delays no other.
+//! Runs one watcher for each connection to a forge, so that a slow forge delays no other.
+//!
+//! The watchers themselves are in `forge_sync`. They try credentials, enable repositories, follow renames and
+//! compare refs. A watcher serves one version of its connection, and is replaced when the connection changes.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use common::tasks::Task;
 use ractor::ActorProcessingErr;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::leader::LeaderContext;
+use crate::wakeups::ticker;
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(queue.options.reconcile);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut ticker = ticker(leader.options.reconcile);
     let mut tasks = JoinSet::new();
+    // The key is a connection's name and version.
     let mut watchers = HashMap::<_, AbortHandle>::new();
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            Some(Err(ended)) = tasks.join_next() => if ended.is_panic() { return Err(ended.into()) },
-            _ = tick.tick() => {}
+            // An error that is no panic comes from a watcher that was aborted below.
+            Some(Err(error)) = tasks.join_next() => if error.is_panic() { return Err(error.into()) },
+            _ = ticker.tick() => {}
         }
-        let connections = queue.replica.state().connections.clone();
-        queue.tasks().retain_subjects(Task::Connections, |name| connections.contains(&Arc::from(name)));
-        queue.retain_repos(Task::RepoChecks, |state, id, _| {
+        let connections = leader.replica.state().connections.clone();
+
+        // Forget the failures of connections and repositories that are gone.
+        leader.tasks().retain_subjects(Task::Connections, |name| connections.contains(&Arc::from(name)));
+        leader.retain_repos(Task::RepoChecks, |state, id, _| {
             state.repo_status(id).link.is_some_and(|link| !link.is_missing)
         });
-        let is_current = |name: &_, version| connections.get(name).is_some_and(|one| one.version == version);
-        watchers
-            .extract_if(|(name, version), _| !is_current(name, *version))
-            .for_each(|(_, task)| task.abort());
+
+        // Stop the watchers of connections that have changed or are gone.
+        let is_current =
+            |name: &_, version| connections.get(name).is_some_and(|current| current.version == version);
+        for (_, watcher) in watchers.extract_if(|(name, version), _| !is_current(name, *version)) {
+            watcher.abort();
+        }
+
+        // Start the missing watchers.
         for (name, connection) in connections.iter() {
-            let watch = || {
-                queue.connector.clone().watch(
-                    name.clone(),
-                    connection.version,
-                    queue.options.missed_every,
-                    queue.tasks().clone(),
-                )
-            };
-            watchers.entry((name.clone(), connection.version)).or_insert_with(|| tasks.spawn(watch()));
+            let Entry::Vacant(entry) = watchers.entry((name.clone(), connection.version)) else { continue };
+            let connector = leader.connector.clone();
+            let board = leader.tasks().clone();
+            let watcher =
+                connector.watch(name.clone(), connection.version, leader.options.missed_every, board);
+            entry.insert(tasks.spawn(watcher));
         }
     }
 }

@@ -22,82 +22,99 @@ use crate::leader::LeaderContext;
 
 /// How long to wait after a refusal, which means that the token may not manage webhooks.
 const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
-/// A new leader makes its first check after this fraction of the interval, because webhooks may have been
-/// missed while there was no leader.
-const FIRST_CHECK_DIVISOR: u32 = 10;
+/// How often the task looks for due checks in each interval. That honours short retry delays, such as
+/// GitLab's after five requests in a minute. It also lets a new leader check soon, for webhooks that were
+/// missed without a leader.
+const TICKS_PER_INTERVAL: u32 = 10;
 /// While a repository misses no webhooks, its check interval grows up to this multiple of the configured one.
 const MAX_INTERVAL_FACTOR: u32 = 12;
 
 /// The schedule and progress of the checks of one repository.
 struct RepoCheck {
-    next: Instant,
+    due_at: Instant,
+    /// The time between the last check and the next.
     pause: Duration,
     missed: MissedWebhooks,
     /// Version of the repository's settings. The checks start over when it changes.
     version: Fence,
 }
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let client = queue.connector.client().await?;
-    let interval = queue.options.missed_every;
-    // Tick often enough to honour short retry delays, such as GitLab's after five requests in a minute.
-    let mut tick =
-        interval_at(Instant::now() + interval / FIRST_CHECK_DIVISOR, interval / FIRST_CHECK_DIVISOR);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+impl RepoCheck {
+    fn new(repo: &Repo, interval: Duration, now: Instant) -> Self {
+        Self {
+            due_at: now,
+            pause: interval,
+            missed: MissedWebhooks::for_repository(interval),
+            version: repo.version,
+        }
+    }
+
+    /// Schedules the next check. `result` is that of [`resend_missed`].
+    fn schedule_next(&mut self, repo: &Repo, interval: Duration, result: Result<usize, CheckError>) {
+        self.pause = match result {
+            Ok(0) => Backoff::new(interval, interval * MAX_INTERVAL_FACTOR).next(Some(self.pause)),
+            Ok(count) => {
+                tracing::info!(repository = %repo.name, count, "asked the forge to resend webhooks");
+                interval
+            }
+            Err(why) => why.retry_after(interval).unwrap_or_else(|| {
+                tracing::info!(repository = %repo.name, %why, "not checking for missed webhooks today");
+                REFUSED_DELAY
+            }),
+        };
+        self.due_at = Instant::now() + self.pause;
+    }
+}
+
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let client = leader.connector.client().await?;
+    let interval = leader.options.missed_every;
     let mut checks = HashMap::<RepoId, RepoCheck>::new();
+
+    let tick_period = interval / TICKS_PER_INTERVAL;
+    let mut ticker = interval_at(Instant::now() + tick_period, tick_period);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            _ = tick.tick() => {}
+            _ = ticker.tick() => {}
         }
-        let state = queue.replica.state();
+
+        let state = leader.replica.state();
         checks.retain(|repo, _| state.repos.contains(repo));
-        queue.retain_repos(Task::MissedWebhooks, |_, _, repo| repo.access.status.is_some());
-        let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| repo.access.status.is_some()).collect();
+        leader.retain_repos(Task::MissedWebhooks, |_, _, repo| has_token(repo));
+
+        let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| has_token(repo)).collect();
         for (id, repo) in repos {
             let now = Instant::now();
-            let version = repo.version;
-            let first = || RepoCheck {
-                next: now,
-                pause: interval,
-                missed: MissedWebhooks::for_repository(interval),
-                version,
-            };
-            let check = checks.entry(*id).or_insert_with(first);
-            if check.version != version {
+            let check = checks.entry(*id).or_insert_with(|| RepoCheck::new(repo, interval, now));
+            if check.version != repo.version {
                 // Start over, because the new settings may contain a different token.
-                *check = first();
+                *check = RepoCheck::new(repo, interval, now);
             }
-            if check.next > now {
+            if check.due_at > now {
                 continue;
             }
-            let Some(result) =
-                stop.run_until_cancelled(resend_missed(&queue, &client, *id, repo, &mut check.missed)).await
-            else {
-                return Ok(());
-            };
-            if result.as_ref().is_err_and(CheckError::is_by_choice) {
-                queue.tasks().retain_subjects(Task::MissedWebhooks, |name| name != repo.name.as_str());
-            } else {
-                queue.tasks().record_for(Task::MissedWebhooks, &repo.name, &result);
-            }
-            check.pause = match result {
-                Ok(0) => Backoff::new(interval, interval * MAX_INTERVAL_FACTOR).next(Some(check.pause)),
-                Ok(count) => {
-                    tracing::info!(repository = %repo.name, count, "asked the forge to resend webhooks");
-                    interval
-                }
-                Err(why) => match why.retry_after(interval) {
-                    Some(Duration::ZERO) => interval,
-                    Some(pause) => pause,
-                    None => {
-                        tracing::info!(repository = %repo.name, %why, "not checking for missed webhooks today");
-                        REFUSED_DELAY
-                    }
-                },
-            };
-            check.next = Instant::now() + check.pause;
+
+            let resending = resend_missed(&leader, &client, *id, repo, &mut check.missed);
+            let Some(result) = stop.run_until_cancelled(resending).await else { return Ok(()) };
+            record_health(&leader, repo, &result);
+            check.schedule_next(repo, interval, result);
         }
+    }
+}
+
+fn has_token(repo: &Repo) -> bool {
+    repo.access.status.is_some()
+}
+
+fn record_health(leader: &LeaderContext, repo: &Repo, result: &Result<usize, CheckError>) {
+    if result.as_ref().is_err_and(CheckError::may_be_intended) {
+        // This is no fault, so forget any earlier failure of the repository.
+        leader.tasks().retain_subjects(Task::MissedWebhooks, |name| name != repo.name.as_str());
+    } else {
+        leader.tasks().record_for(Task::MissedWebhooks, &repo.name, result);
     }
 }
 
@@ -112,8 +129,9 @@ enum CheckError {
 }
 
 impl CheckError {
-    /// A repository works without a webhook of its own, and with a token that may only send statuses.
-    fn is_by_choice(&self) -> bool {
+    /// Returns whether the owner may have set the repository up this way. A repository works without a
+    /// webhook of its own, and with a token that may only send statuses.
+    fn may_be_intended(&self) -> bool {
         match self {
             Self::SealedToken(_) => false,
             Self::NoWebhook => true,
@@ -121,39 +139,49 @@ impl CheckError {
         }
     }
 
-    /// Returns the delay before the next check, or zero for the usual one. None if the check will keep failing
-    /// until somebody changes the settings.
+    /// Returns the delay before the next check. None if the check will keep failing until somebody changes
+    /// the settings.
     fn retry_after(&self, interval: Duration) -> Option<Duration> {
         match self {
-            Self::SealedToken(_) => Some(Duration::ZERO),
+            Self::SealedToken(_) => Some(interval),
             // The webhook is often added after the repository is registered, so keep checking.
             Self::NoWebhook => Some(interval * MAX_INTERVAL_FACTOR),
-            Self::Forge(failed) => failed.retry_after(),
+            // Zero means that the forge has asked for no particular delay.
+            Self::Forge(failed) => {
+                failed.retry_after().map(|delay| if delay.is_zero() { interval } else { delay })
+            }
         }
     }
 }
 
 /// Asks the forge to resend a repository's missed webhooks. Returns how many requests the forge accepted.
 async fn resend_missed(
-    queue: &LeaderContext,
+    leader: &LeaderContext,
     client: &ForgeClient,
     id: RepoId,
     repo: &Repo,
     missed: &mut MissedWebhooks,
 ) -> Result<usize, CheckError> {
-    let options = queue.notify_settings();
+    let settings = leader.notify_settings();
     let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
     let Some(forge) = Forge::from_name(forge).filter(|forge| can_resend_webhooks(*forge)) else {
         return Ok(0);
     };
-    let is_enabled = queue.replica.state().repo_status(id).link.is_some();
+
     // An App has one webhook for all repositories. The connection's watcher checks that one.
-    if is_enabled && forge.connects_as_app() {
+    let has_connection = leader.replica.state().repo_status(id).link.is_some();
+    if has_connection && forge.connects_as_app() {
         return Ok(0);
     }
-    let name_in_url = if is_enabled { id.to_string() } else { repo.name.to_string() };
-    let token = options.vault.open(repo.sealing_name(), Purpose::Statuses, &token.0)?;
+
+    let token = settings.vault.open(repo.sealing_name(), Purpose::Statuses, &token.0)?;
     let api = ForgeApi { client, forge, api_url, token: &token };
-    let log = api.find_delivery_log(&name_at_forge(repo, forge), &name_in_url, &options.base_url).await?;
-    Ok(missed.resend(&api, &log.ok_or(CheckError::NoWebhook)?).await?)
+
+    // The webhook's URL ends with the repository's id if a connection has created it, and otherwise with its
+    // name.
+    let name_in_url = if has_connection { id.to_string() } else { repo.name.to_string() };
+    let log = api.find_delivery_log(&name_at_forge(repo, forge), &name_in_url, &settings.base_url).await?;
+    let log = log.ok_or(CheckError::NoWebhook)?;
+
+    Ok(missed.resend(&api, &log).await?)
 }

@@ -1,90 +1,126 @@
-//! Polls the git servers of the repositories that ask for it, while this node leads.
+//! Polls the git servers of the repositories that ask for it, to find changed refs without a webhook.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
 use domain::{Fence, RepoId};
 use forge_sync::Error;
 use ractor::ActorProcessingErr;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::leader::LeaderContext;
+use crate::wakeups::ticker;
 
 /// Each poll is a git process. Several run at once, so that a slow server delays no other.
 const MAX_POLLS: usize = 16;
 
-struct EndedPoll {
+#[derive(Clone, Copy)]
+struct Poll {
     repo: RepoId,
     /// The version of the repository's settings when the poll began.
     version: Fence,
-    result: Result<(), Error>,
 }
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let Some(mirrors) = queue.options.mirrors.clone() else {
+/// What this leader knows about the polls of each repository.
+#[derive(Default)]
+struct PollSchedule {
+    running: HashSet<RepoId>,
+    last_started: HashMap<RepoId, Instant>,
+    /// The repositories whose last poll has failed, each with the version of its settings at that time.
+    failed: HashMap<RepoId, Fence>,
+}
+
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let Some(mirrors) = leader.options.mirrors.clone() else {
+        // There is nothing to do, but a task that ends early counts as failed.
         stop.cancelled().await;
         return Ok(());
     };
-    let mut tick = tokio::time::interval(queue.options.reconcile);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut polls = JoinSet::<EndedPoll>::new();
-    let mut running = HashSet::new();
-    let mut last_polls = HashMap::<RepoId, Instant>::new();
-    // The repositories whose last poll has failed, each with the version of its settings at that time.
-    let mut failed = HashMap::<RepoId, Fence>::new();
+
+    let mut ticker = ticker(leader.options.reconcile);
+    let mut polls = JoinSet::<(Poll, Result<(), Error>)>::new();
+    let mut schedule = PollSchedule::default();
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             Some(ended) = polls.join_next() => {
-                let poll = ended?;
-                running.remove(&poll.repo);
-                record(&queue, &poll, &mut failed);
+                let (poll, result) = ended?;
+                schedule.record_end(&leader, poll, &result);
             }
-            _ = tick.tick() => {}
+            _ = ticker.tick() => {}
         }
-        let state = queue.replica.state();
-        last_polls.retain(|id, _| state.repos.contains(id));
-        queue.retain_repos(Task::Polling, |state, id, repo| {
+
+        let state = leader.replica.state();
+        schedule.forget_outdated(&state);
+        leader.retain_repos(Task::Polling, |state, id, repo| {
             *repo.poll_seconds > 0 && state.repo_status(id).inactivity.is_none()
         });
-        // New settings may mend a failure, so they are tried at once.
-        for (id, _) in
-            failed.extract_if(|id, version| state.repos.get(id).is_none_or(|repo| repo.version != *version))
-        {
-            last_polls.remove(&id);
-        }
-        let polled = state.repos.iter().filter(|(id, repo)| *repo.poll_seconds > 0 && !running.contains(*id));
-        let mut due = Vec::from_iter(polled.filter_map(|(id, repo)| {
-            let last = last_polls.get(id).copied();
-            let interval = Duration::from_secs((*repo.poll_seconds).into());
-            last.is_none_or(|last| last.elapsed() >= interval).then_some((last, *id, repo.version))
-        }));
-        due.sort_unstable();
-        for (_, id, version) in due.into_iter().take(MAX_POLLS - running.len()) {
-            running.insert(id);
-            last_polls.insert(id, Instant::now());
-            let connector = queue.connector.clone();
+
+        for poll in schedule.due_polls(&state) {
+            schedule.record_start(poll);
+            let connector = leader.connector.clone();
             let mirrors = mirrors.clone();
-            polls.spawn(async move {
-                EndedPoll { repo: id, version, result: Box::pin(connector.poll(&mirrors, id)).await }
-            });
+            polls.spawn(async move { (poll, Box::pin(connector.poll(&mirrors, poll.repo)).await) });
         }
     }
 }
 
-fn record(queue: &LeaderContext, poll: &EndedPoll, failed: &mut HashMap<RepoId, Fence>) {
-    let earlier_failure = match poll.result {
-        Ok(()) => failed.remove(&poll.repo),
-        Err(_) => failed.insert(poll.repo, poll.version),
-    };
-    // A single refusal means that a webhook or another node was faster.
-    if earlier_failure.is_none() && matches!(poll.result, Err(Error::Refused(_))) {
-        return;
+impl PollSchedule {
+    /// Forgets removed repositories, and polls that have failed with earlier settings.
+    fn forget_outdated(&mut self, state: &ClusterState) {
+        self.last_started.retain(|id, _| state.repos.contains(id));
+
+        // New settings may mend a failure, so they are tried at once.
+        let has_changed = |id: &RepoId, version: &mut Fence| {
+            state.repos.get(id).is_none_or(|repo| repo.version != *version)
+        };
+        for (id, _) in self.failed.extract_if(has_changed) {
+            self.last_started.remove(&id);
+        }
     }
-    if let Some(repo) = queue.replica.state().repos.get(&poll.repo) {
-        queue.tasks().record_for(Task::Polling, &repo.name, &poll.result);
+
+    /// Returns the polls to start now. If there is no room for all, those that have waited longest go first.
+    fn due_polls(&self, state: &ClusterState) -> Vec<Poll> {
+        let mut due = Vec::new();
+        for (id, repo) in state.repos.iter() {
+            let interval = Duration::from_secs((*repo.poll_seconds).into());
+            if interval.is_zero() || self.running.contains(id) {
+                continue;
+            }
+            if self.last_started.get(id).is_none_or(|last| last.elapsed() >= interval) {
+                due.push(Poll { repo: *id, version: repo.version });
+            }
+        }
+
+        due.sort_by_cached_key(|poll| (self.last_started.get(&poll.repo).copied(), poll.repo));
+        due.truncate(MAX_POLLS - self.running.len());
+        due
+    }
+
+    fn record_start(&mut self, poll: Poll) {
+        self.running.insert(poll.repo);
+        self.last_started.insert(poll.repo, Instant::now());
+    }
+
+    /// Records a poll's result here, and for the health checks.
+    fn record_end(&mut self, leader: &LeaderContext, poll: Poll, result: &Result<(), Error>) {
+        self.running.remove(&poll.repo);
+        let had_failed = self.failed.remove(&poll.repo).is_some();
+        if result.is_err() {
+            self.failed.insert(poll.repo, poll.version);
+        }
+
+        // A single refusal means that a webhook or another node was faster.
+        if !had_failed && matches!(result, Err(Error::Refused(_))) {
+            return;
+        }
+        if let Some(repo) = leader.replica.state().repos.get(&poll.repo) {
+            leader.tasks().record_for(Task::Polling, &repo.name, result);
+        }
     }
 }

@@ -47,7 +47,8 @@ pub enum Request {
     WorkerHeartbeats(Vec<(NodeId, WorkerHeartbeat)>),
     /// Like `WriteToShell`, for a worker that is linked to the receiver.
     WriteToWorkerShell { worker: NodeId, id: ShellId, input: ShellInput },
-    /// Pings the processes that are linked to the receiver as this worker. Sent only once all nodes have release 0.4.
+    /// Pings the processes that are linked to the receiver as this worker, other than the one with the boot
+    /// id `except`. Sent only once all nodes have release 0.4.
     PingWorker { worker: NodeId, except: BootId },
 }
 
@@ -59,7 +60,8 @@ pub struct WorkerHeartbeat {
     pub slots: u16,
 }
 
-/// A lease starts when the heartbeat was sent, not when this arrives.
+/// The leader's answer to a heartbeat. The lease starts when the heartbeat was sent, not when this answer
+/// arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantedLease {
     pub granted_millis: u64,
@@ -136,6 +138,7 @@ pub enum Rejection {
     NotIntroduced,
 }
 
+/// The reply to a [`Request`].
 pub type Outcome = Result<Answer, Rejection>;
 
 #[derive(Debug, thiserror::Error)]

@@ -26,6 +26,7 @@ pub(super) struct Inbox {
 }
 
 pub(super) struct InboxState {
+    /// Each request is handled in a task of its own.
     tracker: TaskTracker,
     stop: CancellationToken,
 }
@@ -51,11 +52,19 @@ impl Actor for Inbox {
         };
         let request = match self.decode_and_authenticate(&bytes) {
             Ok(request) => request,
-            Err(outcome) => {
-                send_reply(reply, &outcome);
+            Err(rejection) => {
+                send_reply(reply, &Err(rejection));
                 return Ok(());
             }
         };
+
+        // An introduction is for the gateway itself.
+        if let Request::Introduce { from, ticket } = request {
+            self.gateway.inner.tickets.store_received(from, ticket);
+            send_reply(reply, &Ok(Answer::Done));
+            return Ok(());
+        }
+
         let work = (self.gateway.inner.handler)(request);
         let stop = state.stop.clone();
         state.tracker.spawn(async move {
@@ -79,29 +88,26 @@ impl Actor for Inbox {
 }
 
 impl Inbox {
-    /// Decodes a request and checks its sender's ticket. Returns `Err` with the reply if the request needs no
-    /// handler: it is malformed, unauthenticated, or an introduction.
-    fn decode_and_authenticate(&self, bytes: &[u8]) -> Result<Request, Outcome> {
-        let inner = &self.gateway.inner;
+    /// Decodes a request. If the request speaks for a node, checks that it has that node's ticket.
+    fn decode_and_authenticate(&self, bytes: &[u8]) -> Result<Request, Rejection> {
         let TicketedRequest { ticket, request } =
-            envelope::decode(bytes).map_err(|error| Err(Rejection::Malformed { why: error.to_string() }))?;
-        if let Request::Introduce { from, ticket } = request {
-            inner.tickets.store_received(from, ticket);
-            return Err(Ok(Answer::Done));
+            envelope::decode(bytes).map_err(|error| Rejection::Malformed { why: error.to_string() })?;
+        let Some(node) = request.claimed_sender() else { return Ok(request) };
+
+        let state = self.gateway.inner.replica.state();
+        // An unknown node passes this check, because the handler refuses it.
+        let Some(record) = state.nodes.get(&node) else { return Ok(request) };
+        let tickets = &self.gateway.inner.tickets;
+        if tickets.belongs_to(ticket, record.name.as_str()) {
+            return Ok(request);
         }
-        if let Some(node) = request.claimed_sender() {
-            let state = inner.replica.state();
-            let name = state.nodes.get(&node).map(|node| &node.name);
-            // An unknown node passes this check, because the handler refuses it.
-            if name.is_some_and(|name| !inner.tickets.belongs_to(ticket, name.as_str())) {
-                if ticket != NO_TICKET {
-                    inner.tickets.count_refusal();
-                    tracing::warn!(%node, "refused a request sent on behalf of another node");
-                }
-                return Err(Err(Rejection::NotIntroduced));
-            }
+
+        // A sender without a ticket is only early: its introduction has not arrived yet.
+        if ticket != NO_TICKET {
+            tickets.count_refusal();
+            tracing::warn!(%node, "refused a request sent on behalf of another node");
         }
-        Ok(request)
+        Err(Rejection::NotIntroduced)
     }
 }
 

@@ -1,10 +1,14 @@
 //! Sends typed requests between nodes, with timeouts, explicit refusals, and limits on size and on requests
 //! in flight.
 //!
-//! The only module that uses ractor_cluster. Its sessions run over links that `transport` has accepted or
-//! dialled, so every session has a verified certificate. ractor_cluster's own plaintext listener cannot be
-//! switched off. It is bound to the loopback address, and every session that arrives there is killed before
-//! it can send anything.
+//! [`Gateway::call`] sends a request over one of the [`sessions`] to the [`inbox`] of the other node, which
+//! passes it to that node's [`Handler`]. The request is in an [`envelope`], with one of the [`tickets`] that
+//! prove who has sent it.
+//!
+//! This is the only module that uses ractor_cluster. Its sessions run over links that `transport` has
+//! accepted or dialled, so every session has a verified certificate. ractor_cluster's own plaintext listener
+//! cannot be switched off. It is bound to the loopback address, and every session that arrives there is
+//! killed before it can send anything.
 
 pub(crate) mod envelope;
 mod inbox;
@@ -19,7 +23,7 @@ use domain::{BootId, NodeId, NodeName};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ractor::{ActorId, pg, rpc};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use transport::{Dialer, Link};
 
 pub use envelope::{
@@ -30,7 +34,7 @@ use crate::replica::SharedReplica;
 use crate::supervisor::Child;
 use envelope::TicketedRequest;
 use inbox::InboxMessage;
-use sessions::SessionTable;
+use sessions::{SessionId, SessionTable};
 use tickets::Tickets;
 
 /// Answers requests from other nodes and from this one.
@@ -114,6 +118,7 @@ struct Inner {
     replica: SharedReplica,
     handler: Handler,
     sessions: SessionTable,
+    /// Limits the requests in flight to each node.
     in_flight: Mutex<HashMap<NodeId, Arc<Semaphore>>>,
     tickets: Tickets,
 }
@@ -145,6 +150,7 @@ impl Gateway {
             tickets: Tickets::default(),
         };
         let gateway = Self { inner: Arc::new(inner) };
+
         let child = wire.map(|wire| sessions::child(gateway.clone(), wire));
         (gateway, child)
     }
@@ -156,9 +162,11 @@ impl Gateway {
     /// must be idempotent.
     pub async fn call(&self, node: NodeId, request: Request) -> Result<Answer, CallError> {
         let timeout = self.inner.options.call_timeout;
-        // A worker's handler passes every request to its peer.
         let me = self.inner.options.me;
-        let outcome = if node == me || self.inner.replica.state().is_worker(me) {
+
+        // A worker has no sessions. Its own handler passes every request to its peer.
+        let is_for_own_handler = node == me || self.inner.replica.state().is_worker(me);
+        let outcome = if is_for_own_handler {
             let work = (self.inner.handler)(request);
             tokio::time::timeout(timeout, work).await.map_err(|_| CallError::TimedOut { node, timeout })?
         } else {
@@ -172,26 +180,30 @@ impl Gateway {
         let record = state.nodes.get(&node).ok_or(CallError::UnknownNode(node))?;
         let session = self.inner.sessions.find(record.name.as_str(), record.boot);
         let session = session.ok_or(CallError::NoSession(node))?;
-        let limit = {
-            let mut all = self.inner.in_flight.lock();
-            Arc::clone(
-                all.entry(node).or_insert_with(|| Arc::new(Semaphore::new(self.inner.options.in_flight))),
-            )
-        };
-        let _permit = limit.try_acquire_owned().map_err(|_| CallError::InFlight(node))?;
+        let _permit = self.reserve_request(node)?;
+
         let group = inbox_group(record.name.as_str(), record.boot);
         let timeout = self.inner.options.call_timeout;
         let ticketed =
             TicketedRequest { ticket: self.inner.tickets.ticket_for(node), request: request.clone() };
         match call_inbox(&group, session, &ticketed, timeout).await {
             Ok(outcome) => Ok(outcome),
-            Err(InboxCallError::NoMember) => Err(CallError::NoSession(node)),
+            Err(InboxCallError::NoInbox) => Err(CallError::NoSession(node)),
             Err(InboxCallError::TimedOut) => Err(CallError::TimedOut { node, timeout }),
             Err(InboxCallError::Broken) => Err(CallError::Broken(node)),
             Err(InboxCallError::Envelope(error)) => Err(CallError::Envelope { node, why: error.to_string() }),
         }
     }
 
+    /// Counts a request as in flight to `node`, until the permit is dropped.
+    fn reserve_request(&self, node: NodeId) -> Result<OwnedSemaphorePermit, CallError> {
+        let mut limits = self.inner.in_flight.lock();
+        let limit =
+            limits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(self.inner.options.in_flight)));
+        Arc::clone(limit).try_acquire_owned().map_err(|_| CallError::InFlight(node))
+    }
+
+    /// Returns the peer that a worker is linked to. None if the node is no worker.
     pub(crate) fn peer_of(&self, worker: NodeId) -> Option<NodeId> {
         self.inner.replica.state().peer_of(worker)
     }
@@ -217,7 +229,8 @@ fn inbox_group(name: &str, boot: BootId) -> String {
 }
 
 enum InboxCallError {
-    NoMember,
+    /// The session leads to no member of the group.
+    NoInbox,
     TimedOut,
     Broken,
     Envelope(envelope::EnvelopeError),
@@ -227,19 +240,24 @@ enum InboxCallError {
 /// ignored, because a peer could have joined another node's group.
 async fn call_inbox(
     group: &str,
-    session: u64,
+    session: SessionId,
     ticketed: &TicketedRequest,
     timeout: Duration,
 ) -> Result<Outcome, InboxCallError> {
-    let through = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
-    let cell = pg::get_members(&group.to_owned()).into_iter().find(|cell| through(cell.get_id()));
-    let cell = cell.ok_or(InboxCallError::NoMember)?;
+    // ractor_cluster calls a session's id `node_id`.
+    let is_behind_session = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
+    let members = pg::get_members(&group.to_owned());
+    let inbox = members.into_iter().find(|member| is_behind_session(member.get_id()));
+    let inbox = inbox.ok_or(InboxCallError::NoInbox)?;
+
     let bytes = envelope::encode(ticketed).map_err(InboxCallError::Envelope)?;
-    let call = rpc::call(&cell, |reply| InboxMessage::Call(bytes, reply), Some(timeout));
+    let call = rpc::call(&inbox, |reply| InboxMessage::Call(bytes, reply), Some(timeout));
     // ractor's own timeout covers the remote side. This outer timeout covers a stuck session.
-    match tokio::time::timeout(timeout, call).await {
-        Err(_) | Ok(Ok(rpc::CallResult::Timeout)) => Err(InboxCallError::TimedOut),
-        Ok(Err(_) | Ok(rpc::CallResult::SenderError)) => Err(InboxCallError::Broken),
-        Ok(Ok(rpc::CallResult::Success(bytes))) => envelope::decode(&bytes).map_err(InboxCallError::Envelope),
+    let called = tokio::time::timeout(timeout, call).await.map_err(|_| InboxCallError::TimedOut)?;
+
+    match called {
+        Ok(rpc::CallResult::Success(answer)) => envelope::decode(&answer).map_err(InboxCallError::Envelope),
+        Ok(rpc::CallResult::Timeout) => Err(InboxCallError::TimedOut),
+        Ok(rpc::CallResult::SenderError) | Err(_) => Err(InboxCallError::Broken),
     }
 }

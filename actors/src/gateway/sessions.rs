@@ -1,11 +1,16 @@
 //! Keeps one session with every other node: accepts and dials links, checks names, and sends pings.
 //!
-//! In each pair of nodes, the node whose name sorts first dials. `ractor_cluster` does not detect dead peers,
-//! so this module closes sessions that stop answering pings. A peer must present the name in its certificate.
+//! A *link* is a TLS connection from `transport`, and a *session* is what `ractor_cluster` runs on it. In
+//! each pair of nodes, the one whose name sorts first dials. Then:
+//!
+//! 1. The [`SessionManager`] hands the link to `ractor_cluster`'s node server, under a unique label.
+//! 2. The server reports the session's progress to [`SessionEvents`]. That finds the peer's certificate by
+//!    the label, and kills the session unless the peer presents the name in it.
+//! 3. The manager pings the ready session regularly, and closes it if answers stop. `ractor_cluster` does not
+//!    detect dead peers.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::Backoff;
@@ -21,16 +26,17 @@ use ractor_cluster::{
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::{Link, PeerName, Protocol};
 
 use super::envelope::TicketedRequest;
 use super::inbox::{Inbox, InboxMessage};
 use super::tickets::NO_TICKET;
-use super::{Gateway, MAX_ENVELOPE_BYTES, PeerLinks, Request, call_inbox, inbox_group};
+use super::{Gateway, MAX_ENVELOPE_BYTES, Options, PeerLinks, Request, call_inbox, inbox_group};
 use crate::metrics::PEERS_UP;
 use crate::supervisor::Child;
+use crate::wakeups::ticker;
 
 /// Maximum number of requests handled concurrently, across all peers.
 const INBOX_LIMIT: usize = 1024;
@@ -38,46 +44,65 @@ const INBOX_LIMIT: usize = 1024;
 const FRAME_OVERHEAD: usize = 4096;
 /// The part after the `@` in node names. It is not a host, but the protocol requires one.
 const HOST: &str = "troupe";
-/// Maximum pause between two attempts to dial a node.
+/// Maximum pause between two tries to dial a node.
 const MAX_REDIAL_DELAY: Duration = Duration::from_secs(5);
+
+/// `ractor_cluster`'s number for a session, which it calls `node_id`.
+pub(super) type SessionId = u64;
+
+/// The links that were handed to the node server and have no session yet: each one's label, and its peer's
+/// certified name.
+type PendingLinks = Arc<Mutex<HashMap<String, PeerName>>>;
 
 struct Session {
     peer: PeerName,
     actor: ActorRef<NodeSessionMessage>,
     /// The peer's boot id. None until the session is ready.
     boot: Option<BootId>,
+    /// Pings since the last answer.
     misses: u32,
     /// Whether the peer has been sent its ticket, the secret that authenticates its requests.
     introduced: bool,
 }
 
-/// The open sessions, keyed by the id that `ractor_cluster` assigns to each.
+impl Session {
+    fn is_ready(&self) -> bool {
+        self.boot.is_some()
+    }
+}
+
+/// The open sessions. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct SessionTable {
-    by_id: Arc<Mutex<HashMap<u64, Session>>>,
+    by_id: Arc<Mutex<HashMap<SessionId, Session>>>,
 }
 
 impl SessionTable {
     /// Returns the id of the ready session with this node name and boot id.
-    pub(super) fn find(&self, name: &str, boot: BootId) -> Option<u64> {
-        let fits = |s: &Session| s.peer.as_str() == name && s.boot == Some(boot);
-        self.by_id.lock().iter().find(|(_, s)| fits(s)).map(|(id, _)| *id)
+    pub(super) fn find(&self, name: &str, boot: BootId) -> Option<SessionId> {
+        let sessions = self.by_id.lock();
+        let (id, _) = sessions
+            .iter()
+            .find(|(_, session)| session.peer.as_str() == name && session.boot == Some(boot))?;
+        Some(*id)
     }
 
+    /// Returns the sorted names of the peers that have a ready session.
     pub(super) fn names(&self) -> Vec<String> {
-        let ready: HashSet<_> =
-            self.by_id.lock().values().filter(|s| s.boot.is_some()).map(|s| s.peer.to_string()).collect();
-        let mut names: Vec<_> = ready.into_iter().collect();
-        names.sort();
-        names
+        let sessions = self.by_id.lock();
+        let ready = sessions.values().filter(|session| session.is_ready());
+        let names: BTreeSet<_> = ready.map(|session| session.peer.to_string()).collect();
+        names.into_iter().collect()
     }
 
+    /// Returns whether there is a session with this peer, ready or not.
     fn has(&self, name: &str) -> bool {
-        self.by_id.lock().values().any(|s| s.peer.as_str() == name)
+        self.by_id.lock().values().any(|session| session.peer.as_str() == name)
     }
 
     fn update_gauge(&self) {
-        gauge!(PEERS_UP).set(self.by_id.lock().values().filter(|s| s.boot.is_some()).count() as f64);
+        let sessions = self.by_id.lock();
+        gauge!(PEERS_UP).set(sessions.values().filter(|session| session.is_ready()).count() as f64);
     }
 }
 
@@ -102,15 +127,16 @@ impl ClusterBidiStream for SessionStream {
 /// Receives session events. It runs inside ractor_cluster's node server, so it must not block.
 struct SessionEvents {
     table: SessionTable,
-    admitted: Arc<Mutex<HashMap<String, PeerName>>>,
+    pending_links: PendingLinks,
     ready: Arc<Notify>,
     gateway: Gateway,
 }
 
 impl NodeEventSubscription for SessionEvents {
     fn node_session_opened(&self, session: NodeServerSessionInformation) {
-        let mut admitted = self.admitted.lock();
-        match admitted.remove(&session.peer_addr) {
+        let mut pending_links = self.pending_links.lock();
+        // For a session on a link, `peer_addr` is the label.
+        match pending_links.remove(&session.peer_addr) {
             Some(peer) => {
                 let record = Session { peer, actor: session.actor, boot: None, misses: 0, introduced: false };
                 self.table.by_id.lock().insert(session.node_id, record);
@@ -126,14 +152,17 @@ impl NodeEventSubscription for SessionEvents {
         if let Some(gone) = self.table.by_id.lock().remove(&session.node_id) {
             tracing::info!(peer = %gone.peer, "session closed");
         }
+
         self.table.update_gauge();
     }
 
     fn node_session_authenticated(&self, session: NodeServerSessionInformation) {
         let claimed = session.peer_name.as_ref().map_or("", |name| name.name.as_str());
-        let certified = self.table.by_id.lock().get(&session.node_id).map(|s| s.peer.clone());
-        let fits = matches!((&certified, parse_session_name(claimed)), (Some(peer), Some((name, _))) if peer.as_str() == name);
-        if !fits {
+        let certified = self.table.by_id.lock().get(&session.node_id).map(|record| record.peer.clone());
+        let claimed_name = parse_session_name(claimed).map(|(name, _)| name);
+
+        let is_genuine = certified.as_ref().is_some_and(|peer| Some(peer.as_str()) == claimed_name);
+        if !is_genuine {
             tracing::warn!(claimed, ?certified, "killed a session: its peer claims another name");
             self.gateway.inner.tickets.count_refusal();
             session.actor.kill();
@@ -141,13 +170,14 @@ impl NodeEventSubscription for SessionEvents {
     }
 
     fn node_session_ready(&self, session: NodeServerSessionInformation) {
-        let boot =
-            session.peer_name.as_ref().and_then(|name| parse_session_name(&name.name)).map(|(_, boot)| boot);
+        let presented = session.peer_name.as_ref().and_then(|name| parse_session_name(&name.name));
+        let boot = presented.map(|(_, boot)| boot);
         if let Some(record) = self.table.by_id.lock().get_mut(&session.node_id) {
             tracing::info!(peer = %record.peer, "session ready");
             record.boot = boot;
             record.misses = 0;
         }
+
         self.table.update_gauge();
         self.ready.notify_one();
     }
@@ -159,11 +189,13 @@ fn session_name(name: &str, boot: BootId) -> String {
     format!("{name}.{:016x}", boot.0)
 }
 
+/// Parses `NAME.BOOT@HOST`, which `ractor_cluster` makes of a [`session_name`].
 fn parse_session_name(presented: &str) -> Option<(&str, BootId)> {
     let (name, boot) = presented.strip_suffix(HOST)?.strip_suffix('@')?.split_once('.')?;
     Some((name, BootId(u64::from_str_radix(boot, 16).ok()?)))
 }
 
+/// Builds the supervised task that keeps the sessions.
 pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(wire.incoming));
     Child::task("sessions", move |stop| {
@@ -171,9 +203,10 @@ pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
         let dialer = wire.dialer.clone();
         let incoming = Arc::clone(&incoming);
         Box::pin(async move {
-            // The lock is held until this task ends. It is free here, because the task's previous run has
-            // ended.
+            // The lock only hands the receiver from one start of this task to the next, so nobody waits for
+            // it.
             let mut incoming = incoming.lock().await;
+
             let mut manager = SessionManager::start(gateway, dialer).await?;
             let result = manager.run(&mut incoming, stop).await;
             manager.shutdown().await;
@@ -182,19 +215,39 @@ pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     })
 }
 
+/// Which side has opened a link.
+#[derive(PartialEq, Eq)]
+enum Direction {
+    Incoming,
+    Outgoing,
+}
+
+/// When a node may be dialled again.
+struct Redial {
+    not_before: Instant,
+    /// The last backoff, without jitter.
+    backoff: Duration,
+}
+
+struct EndedPing {
+    session: SessionId,
+    was_answered: bool,
+}
+
 struct SessionManager {
     gateway: Gateway,
     dialer: transport::Dialer,
     server: ActorRef<NodeServerMessage>,
     inbox: ActorRef<InboxMessage>,
+    /// Yields the name of the server or the inbox when that actor has ended.
     ended: JoinSet<&'static str>,
-    admitted: Arc<Mutex<HashMap<String, PeerName>>>,
-    labels: AtomicU64,
+    pending_links: PendingLinks,
+    next_link_number: u64,
     dials: JoinSet<(NodeId, Result<Link, transport::Error>)>,
+    /// The nodes that have a task in `dials`.
     dialing: HashSet<NodeId>,
-    /// For each node: the earliest time to dial it again, and the last backoff delay.
-    redial: HashMap<NodeId, (Instant, Duration)>,
-    pings: JoinSet<(u64, bool)>,
+    redials: HashMap<NodeId, Redial>,
+    pings: JoinSet<EndedPing>,
     /// Notified when a session is ready.
     ready: Arc<Notify>,
 }
@@ -209,45 +262,43 @@ impl Drop for SessionManager {
 }
 
 impl SessionManager {
+    /// Starts the inbox and the node server, and subscribes to the events of sessions.
     async fn start(gateway: Gateway, dialer: transport::Dialer) -> Result<Self, ActorProcessingErr> {
         let options = &gateway.inner.options;
         let table = gateway.inner.sessions.clone();
         table.by_id.lock().clear();
+
         let limit = Arc::new(Semaphore::new(INBOX_LIMIT));
         let (inbox, inbox_exit) = Actor::spawn(None, Inbox { gateway: gateway.clone(), limit }, ()).await?;
         pg::join(inbox_group(options.name.as_str(), options.boot), vec![inbox.get_cell()]);
-        // The protocol requires a cookie. Security comes from the certificates.
-        let cookie = "troupe".to_owned();
-        let name = session_name(options.name.as_str(), options.boot);
-        let isolated = Some(NodeConnectionMode::Isolated);
-        let node = NodeServer::new(0, cookie, name, HOST.to_owned(), None, isolated)
-            .with_listen_addr(std::net::Ipv4Addr::LOCALHOST.into())
-            .with_max_inbound_frame_size((MAX_ENVELOPE_BYTES + FRAME_OVERHEAD) as u64);
-        let (server, server_exit) = Actor::spawn(None, node, ()).await?;
-        let admitted: Arc<Mutex<HashMap<String, PeerName>>> = Arc::default();
+
+        let (server, server_exit) = Actor::spawn(None, node_server(options), ()).await?;
+        let pending_links = PendingLinks::default();
         let ready = Arc::new(Notify::new());
-        let watcher = SessionEvents {
+        let events = SessionEvents {
             table,
-            admitted: Arc::clone(&admitted),
+            pending_links: Arc::clone(&pending_links),
             ready: Arc::clone(&ready),
             gateway: gateway.clone(),
         };
-        let subscription = Box::new(watcher);
+        let subscription = Box::new(events);
         server.cast(NodeServerMessage::SubscribeToEvents { id: "gateway".to_owned(), subscription })?;
+
         let mut ended = JoinSet::new();
-        ended.spawn(async move { wait_for_exit(inbox_exit, "the inbox").await });
-        ended.spawn(async move { wait_for_exit(server_exit, "ractor_cluster's node server").await });
+        ended.spawn(wait_for_exit(inbox_exit, "the inbox"));
+        ended.spawn(wait_for_exit(server_exit, "ractor_cluster's node server"));
+
         Ok(Self {
             gateway,
             dialer,
             server,
             inbox,
             ended,
-            admitted,
-            labels: AtomicU64::new(0),
+            pending_links,
+            next_link_number: 0,
             dials: JoinSet::new(),
             dialing: HashSet::new(),
-            redial: HashMap::new(),
+            redials: HashMap::new(),
             pings: JoinSet::new(),
             ready,
         })
@@ -258,8 +309,8 @@ impl SessionManager {
         incoming: &mut mpsc::Receiver<Link>,
         stop: CancellationToken,
     ) -> Result<(), ActorProcessingErr> {
-        let mut tick = tokio::time::interval(self.gateway.inner.options.ping_every);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = ticker(self.gateway.inner.options.ping_every);
+
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
@@ -268,20 +319,17 @@ impl SessionManager {
                     return Err(format!("{} ended", who.unwrap_or("a part of the gateway")).into());
                 }
                 link = incoming.recv() => match link {
-                    Some(link) => self.start_session(link, true)?,
+                    Some(link) => self.start_session(link, Direction::Incoming)?,
                     None => return Err("the cluster port has closed".into()),
                 },
                 Some(dial) = self.dials.join_next() => {
                     let (node, dialled) = dial?;
                     self.handle_dial_result(node, dialled)?;
                 }
-                Some(ping) = self.pings.join_next() => {
-                    let (session, alive) = ping?;
-                    self.handle_ping_result(session, alive);
-                }
+                Some(ended) = self.pings.join_next() => self.handle_ping_result(ended?),
                 // Send the ticket immediately, because the peer cannot authenticate its requests without it.
                 () = self.ready.notified() => self.ping_new_sessions(),
-                _ = tick.tick() => {
+                _ = ticker.tick() => {
                     self.dial_missing();
                     self.ping_all();
                 }
@@ -292,47 +340,52 @@ impl SessionManager {
     async fn shutdown(mut self) {
         self.dials.shutdown().await;
         self.pings.shutdown().await;
+
         // An error only means that the actor had already stopped.
         drop(self.server.stop_and_wait(None, None).await);
         drop(self.inbox.stop_and_wait(None, None).await);
         while self.ended.join_next().await.is_some() {}
+
         self.gateway.inner.sessions.by_id.lock().clear();
         self.gateway.inner.sessions.update_gauge();
     }
 
-    fn start_session(&mut self, link: Link, is_server: bool) -> Result<(), ActorProcessingErr> {
-        let number = self.labels.fetch_add(1, Ordering::Relaxed);
+    fn start_session(&mut self, link: Link, direction: Direction) -> Result<(), ActorProcessingErr> {
         // The label cannot be mistaken for a socket address, so a session from the plaintext listener never
         // matches it.
-        let label = format!("link {number} with {}", link.peer);
-        let mut admitted = self.admitted.lock();
-        admitted.insert(label.clone(), link.peer.clone());
+        let label = format!("link {} with {}", self.next_link_number, link.peer);
+        self.next_link_number += 1;
+
+        let mut pending_links = self.pending_links.lock();
+        pending_links.insert(label.clone(), link.peer.clone());
+
         let stream = Box::new(SessionStream { link, label });
+        let is_server = direction == Direction::Incoming;
         self.server.cast(NodeServerMessage::ConnectionOpenedExternal { stream, is_server })?;
         Ok(())
     }
 
+    /// Dials the peers that have no session, and that this node is to dial.
     fn dial_missing(&mut self) {
-        let options = self.gateway.inner.options.clone();
+        let options = &self.gateway.inner.options;
         let state = self.gateway.inner.replica.state();
         let now = Instant::now();
-        for (id, node) in state.peers() {
-            let should_dial = *id != options.me && options.name < node.name;
-            let early = self.redial.get(id).is_some_and(|(at, _)| *at > now);
-            if !should_dial
-                || early
-                || self.dialing.contains(id)
-                || self.gateway.inner.sessions.has(node.name.as_str())
-            {
+
+        for (&id, node) in state.peers() {
+            let is_ours_to_dial = id != options.me && options.name < node.name;
+            let must_wait = self.dialing.contains(&id)
+                || self.redials.get(&id).is_some_and(|redial| redial.not_before > now);
+            if !is_ours_to_dial || must_wait || self.gateway.inner.sessions.has(node.name.as_str()) {
                 continue;
             }
-            let Ok(expected) = node.name.as_str().parse::<PeerName>() else { continue };
-            self.dialing.insert(*id);
+            let Ok(expected_name) = node.name.as_str().parse::<PeerName>() else { continue };
+
+            self.dialing.insert(id);
             let dialer = self.dialer.clone();
             let addr = node.cluster_addr.clone();
-            let id = *id;
+            let timeout = options.dial_timeout;
             self.dials.spawn(async move {
-                (id, dialer.dial(&addr, Protocol::Actors, Some(&expected), options.dial_timeout).await)
+                (id, dialer.dial(&addr, Protocol::Actors, Some(&expected_name), timeout).await)
             });
         }
     }
@@ -343,44 +396,43 @@ impl SessionManager {
         dialled: Result<Link, transport::Error>,
     ) -> Result<(), ActorProcessingErr> {
         self.dialing.remove(&node);
-        let first = self.gateway.inner.options.ping_every;
-        let pause =
-            Backoff::new(first, MAX_REDIAL_DELAY).next(self.redial.get(&node).map(|(_, pause)| *pause));
+        let first_backoff = self.gateway.inner.options.ping_every;
+
         match dialled {
             Ok(link) => {
                 // Wait before dialling again, in case the session does not become ready.
-                self.redial.insert(node, (Instant::now() + first, first));
-                self.start_session(link, false)
+                let redial = Redial { not_before: Instant::now() + first_backoff, backoff: first_backoff };
+                self.redials.insert(node, redial);
+                self.start_session(link, Direction::Outgoing)
             }
             Err(error) => {
                 tracing::debug!(%node, %error, "failed to reach a node");
-                let jittered = pause.mul_f64(0.5 + rand::random::<f64>() / 2.0);
-                self.redial.insert(node, (Instant::now() + jittered, pause));
+                let last_backoff = self.redials.get(&node).map(|redial| redial.backoff);
+                let backoff = Backoff::new(first_backoff, MAX_REDIAL_DELAY).next(last_backoff);
+                let jittered = backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0);
+                self.redials.insert(node, Redial { not_before: Instant::now() + jittered, backoff });
                 Ok(())
             }
         }
     }
 
+    /// Pings every session, and closes those that have missed too many pings.
     fn ping_all(&mut self) {
-        let options = &self.gateway.inner.options;
-        let mut silent = Vec::new();
-        {
-            let mut sessions = self.gateway.inner.sessions.by_id.lock();
-            for (id, session) in sessions.iter_mut() {
-                // Count the ping as missed until its answer resets the count. A stuck ping then counts like a
-                // lost one.
-                session.misses += 1;
-                if session.misses > options.misses {
-                    silent.push((*id, session.actor.clone(), session.peer.clone()));
-                } else {
-                    introduce(&self.gateway, &mut self.pings, *id, session);
-                }
-            }
-            for (id, ..) in &silent {
-                sessions.remove(id);
+        let max_misses = self.gateway.inner.options.misses;
+
+        let mut sessions = self.gateway.inner.sessions.by_id.lock();
+        for (id, session) in sessions.iter_mut() {
+            // Count the ping as missed until its answer resets the count. A stuck ping then counts like a
+            // lost one.
+            session.misses += 1;
+            if session.misses <= max_misses {
+                ping(&self.gateway, &mut self.pings, *id, session);
             }
         }
-        for (_, actor, peer) in silent {
+        let silent: Vec<_> = sessions.extract_if(|_, session| session.misses > max_misses).collect();
+        drop(sessions);
+
+        for (_, Session { peer, actor, .. }) in silent {
             tracing::warn!(%peer, "peer does not answer; closing its session");
             actor.kill();
         }
@@ -391,27 +443,49 @@ impl SessionManager {
     fn ping_new_sessions(&mut self) {
         let mut sessions = self.gateway.inner.sessions.by_id.lock();
         for (id, session) in sessions.iter_mut().filter(|(_, session)| !session.introduced) {
-            introduce(&self.gateway, &mut self.pings, *id, session);
+            ping(&self.gateway, &mut self.pings, *id, session);
         }
     }
 
-    fn handle_ping_result(&mut self, session: u64, alive: bool) {
-        if alive && let Some(session) = self.gateway.inner.sessions.by_id.lock().get_mut(&session) {
+    fn handle_ping_result(&mut self, ended: EndedPing) {
+        if ended.was_answered
+            && let Some(session) = self.gateway.inner.sessions.by_id.lock().get_mut(&ended.session)
+        {
             session.misses = 0;
         }
     }
 }
 
-/// Sends a ping over a ready session, and gives the peer its ticket.
-fn introduce(gateway: &Gateway, pings: &mut JoinSet<(u64, bool)>, id: u64, session: &mut Session) {
+/// Configures `ractor_cluster`'s server. Its own listener cannot be switched off, so it gets any free port on
+/// the loopback address.
+fn node_server(options: &Options) -> NodeServer {
+    let any_port = 0;
+    // The protocol requires a cookie. Security comes from the certificates and the encryption of the links.
+    let cookie = "troupe".to_owned();
+    let encryption = None;
+    let name = session_name(options.name.as_str(), options.boot);
+    let mode = Some(NodeConnectionMode::Isolated);
+
+    NodeServer::new(any_port, cookie, name, HOST.to_owned(), encryption, mode)
+        .with_listen_addr(std::net::Ipv4Addr::LOCALHOST.into())
+        .with_max_inbound_frame_size((MAX_ENVELOPE_BYTES + FRAME_OVERHEAD) as u64)
+}
+
+/// Pings a session if it is ready. Every ping is an introduction, which gives the peer its ticket.
+fn ping(gateway: &Gateway, pings: &mut JoinSet<EndedPing>, id: SessionId, session: &mut Session) {
     let Some(boot) = session.boot else { return };
     session.introduced = true;
+
     let options = &gateway.inner.options;
     let group = inbox_group(session.peer.as_str(), boot);
     let timeout = options.ping_every;
     let request = Request::Introduce { from: options.me, ticket: gateway.inner.tickets.issue(&session.peer) };
     let ticketed = TicketedRequest { ticket: NO_TICKET, request };
-    pings.spawn(async move { (id, call_inbox(&group, id, &ticketed, timeout).await.is_ok()) });
+
+    pings.spawn(async move {
+        let was_answered = call_inbox(&group, id, &ticketed, timeout).await.is_ok();
+        EndedPing { session: id, was_answered }
+    });
 }
 
 async fn wait_for_exit(handle: tokio::task::JoinHandle<()>, name: &'static str) -> &'static str {

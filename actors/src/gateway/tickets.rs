@@ -27,6 +27,7 @@ pub(super) struct Tickets {
     issued: Mutex<HashMap<PeerName, Ticket>>,
     /// Tickets that peers gave to this node.
     received: Mutex<HashMap<NodeId, Ticket>>,
+    /// See [`Self::count_refusal`].
     refused: AtomicU64,
 }
 
@@ -35,18 +36,19 @@ impl Tickets {
     /// Send it only over that peer's own session.
     pub(super) fn issue(&self, peer: &PeerName) -> Ticket {
         let mut issued = self.issued.lock();
+        // A random number could happen to be `NO_TICKET`.
         *issued.entry(peer.clone()).or_insert_with(|| rand::random::<Ticket>().max(NO_TICKET + 1))
     }
 
-    /// Stores the ticket that the node `at` issued to this node.
-    pub(super) fn store_received(&self, at: NodeId, ticket: Ticket) {
-        self.received.lock().insert(at, ticket);
+    /// Stores the ticket that the node `issuer` gave to this node.
+    pub(super) fn store_received(&self, issuer: NodeId, ticket: Ticket) {
+        self.received.lock().insert(issuer, ticket);
     }
 
-    /// Returns the ticket that authenticates this node's requests to `to`.
-    pub(super) fn ticket_for(&self, to: NodeId) -> Ticket {
+    /// Returns the ticket that authenticates this node's requests to `receiver`.
+    pub(super) fn ticket_for(&self, receiver: NodeId) -> Ticket {
         let received = self.received.lock();
-        received.get(&to).copied().unwrap_or(NO_TICKET)
+        received.get(&receiver).copied().unwrap_or(NO_TICKET)
     }
 
     /// Returns whether this node issued `ticket` to the peer called `name`.

@@ -11,7 +11,7 @@ use state_machine::Command;
 
 use super::options::Options;
 use crate::gateway::Gateway;
-use crate::queue::leases::Leases;
+use crate::queue::granted_leases::Leases;
 use crate::replica::{ProposeError, SharedReplica};
 
 /// The handles and options that all of the leader's children share.
@@ -22,23 +22,25 @@ pub(crate) struct LeaderContext {
     pub(crate) gateway: Gateway,
     pub(crate) options: Options,
     pub(crate) leases: Arc<Leases>,
-    /// Shared, so that a forge's rate limit holds for all of them.
+    /// Shared, so that a forge's rate limit holds for all children together.
     pub(crate) connector: Connector,
 }
 
 impl LeaderContext {
+    /// Returns the board on which each task records its last result, for the health checks.
     pub(crate) fn tasks(&self) -> &TaskBoard {
         &self.storage.parts().tasks
     }
 
-    /// Proposes a command as one try of `task`. A refusal is no failure: it means that the state has moved on.
+    /// Proposes a command, and records the result for `task`. A refusal counts as a success: it only means
+    /// that the state has moved on.
     pub(crate) async fn propose(&self, task: Task, command: Command) -> Result<Reply, ProposeError> {
         let proposed = self.replica.propose(command).await;
         self.tasks().record(task, &proposed);
         proposed
     }
 
-    /// For a task whose subjects are names of repositories: forgets the failures of those that it no longer serves.
+    /// Forgets the failures that `task` has recorded for repositories which it no longer serves.
     pub(crate) fn retain_repos(&self, task: Task, is_served: impl Fn(&ClusterState, RepoId, &Repo) -> bool) {
         let state = self.replica.state();
         self.tasks().retain_subjects(task, |name| {

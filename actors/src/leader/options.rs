@@ -16,17 +16,17 @@ pub struct Options {
     /// Time that a node has to acknowledge a new placement. If a later heartbeat does not list the attempt,
     /// the placement is revoked.
     pub acknowledge: Duration,
-    /// How often the queue's actors recheck the replicated state when no effect wakes them.
+    /// How often the leader's children recheck the replicated state when no effect wakes them.
     pub reconcile: Duration,
     /// How long the scheduler waits before planning, so that one plan covers a burst of changes.
     pub debounce: Duration,
     /// Timeout for expanding a delivery into runs. After it, the delivery is taken back and retried later.
     pub expansion: Duration,
-    /// This node's times for runs, logs and artifacts.
+    /// How long this node's configuration keeps runs, logs and artifacts.
     pub retention: Retention,
-    /// This node's `queue.memory_seconds`.
+    /// How long finished runs stay in memory: this node's `queue.memory_seconds`.
     pub memory: Duration,
-    /// This node's `artifacts.provenance_days`.
+    /// How long statements about artifacts are kept: this node's `artifacts.provenance_days`.
     pub statement_retention: Duration,
     /// How often to look for runs past retention.
     pub retention_every: Duration,
@@ -34,12 +34,13 @@ pub struct Options {
     pub missed_every: Duration,
     /// Settings for sending commit statuses and notifications.
     pub outbox: notify::Settings,
-    /// The App of `[github_app]`.
+    /// The GitHub App that is configured in `[github_app]`.
     pub github_app: Option<forge_api::github::App>,
     /// Used to poll git servers. None in tests that poll none.
     pub mirrors: Option<git::Mirrors>,
     /// Where the expressions of undecided jobs are evaluated: in child processes, or on a thread in tests.
     pub isolation: Isolation,
+    /// Create and delete the machines of elastic pools.
     pub providers: Providers,
 }
 

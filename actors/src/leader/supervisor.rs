@@ -1,12 +1,18 @@
-//! Starts the job queue when this node becomes leader, and stops it when the node no longer leads.
+//! The actor that follows the leadership, and starts and stops the leader's children. Operators know it as
+//! `queue`.
+//!
+//! When this node is elected, the actor waits for a quorum's confirmation. It then starts a [`Supervisor`]
+//! with the [`children`]. Any change of the leadership stops them, so each term begins with new children and
+//! new leases.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::tasks::TaskBoard;
+use faults::Point;
 use forge_sync::Connector;
-use futures::future::BoxFuture;
 use planner::LeaseTable;
-use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use replication::ClusterStorage;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,13 +22,12 @@ use super::options::Options;
 use crate::forges::{connection_watchers, missed_webhooks, outbox, polling};
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
-use crate::queue::leases::Leases;
+use crate::queue::granted_leases::Leases;
 use crate::queue::scheduler::Scheduler;
 use crate::queue::{HeartbeatReceiver, decider, dispatcher, expansions, leases, timer};
 use crate::replica::{Leadership, SharedReplica};
 use crate::supervisor::{self, Child, Failure, Policy, Supervisor};
 use crate::upkeep::{pools, resealing, retention, statements};
-use faults::Point;
 
 pub(super) struct QueueSupervisor;
 
@@ -47,26 +52,27 @@ pub(super) struct State {
     arguments: Arguments,
     tasks: Tasks<Message>,
     leadership: Leadership,
-    queue: Option<RunningQueue>,
+    /// None unless this node is the confirmed leader.
+    running: Option<RunningTerm>,
 }
 
-/// The leases and the supervisor of the job queue for the current term.
-struct RunningQueue {
+/// The leases and the supervisor of the leader's children for the current term.
+struct RunningTerm {
     heartbeats: HeartbeatReceiver,
     leases: Arc<Leases>,
     supervisor: ActorRef<supervisor::Message>,
     board: TaskBoard,
 }
 
-/// Stops accepting heartbeats, even after a panic, so that a stopped queue grants no leases.
-impl Drop for RunningQueue {
+/// Stops accepting heartbeats, even after a panic, so that a former leader grants no leases.
+impl Drop for RunningTerm {
     fn drop(&mut self) {
         self.heartbeats.close(&self.leases);
         self.board.forget_leader_tasks();
     }
 }
 
-/// Builds the supervised actor that runs the job queue while this node is the leader.
+/// Builds the supervised actor that runs the leader's children while this node is the leader.
 #[must_use]
 pub(crate) fn child(
     replica: SharedReplica,
@@ -92,7 +98,8 @@ impl Actor for QueueSupervisor {
     ) -> Result<State, ActorProcessingErr> {
         let leadership = arguments.replica.leadership().borrow().clone();
         let tasks = Tasks::new("queue", Address::new(myself, backlog));
-        let mut state = State { arguments, tasks, leadership, queue: None };
+        let mut state = State { arguments, tasks, leadership, running: None };
+
         state.watch_leadership();
         Ok(state)
     }
@@ -105,35 +112,36 @@ impl Actor for QueueSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         match mail.open() {
             Message::Leadership(leadership) => {
-                state.stop_queue(&myself).await;
+                state.stop_term(&myself).await;
                 state.leadership = leadership;
             }
-            Message::Confirmed(began) => state.start_queue(&myself, began).await?,
+            Message::Confirmed(began) => state.start_term(&myself, began).await?,
         }
+
         state.watch_leadership();
         Ok(())
     }
 
-    /// Escalates a failure of the queue's supervisor, which has already tried restarting its children.
+    /// Escalates a failure of the term's supervisor, which has already tried restarting its children.
     async fn handle_supervisor_evt(
         &self,
         _: ActorRef<Self::Msg>,
         event: SupervisionEvent,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        let is_queue = |cell: &ActorCell| {
-            state.queue.as_ref().is_some_and(|queue| queue.supervisor.get_id() == cell.get_id())
+        let (SupervisionEvent::ActorFailed(ended, _) | SupervisionEvent::ActorTerminated(ended, ..)) = event
+        else {
+            return Ok(());
         };
-        match event {
-            SupervisionEvent::ActorFailed(cell, _) | SupervisionEvent::ActorTerminated(cell, ..)
-                if is_queue(&cell) =>
-            {
-                let last = state.arguments.policy.board.fatal_failure();
-                let why = last.unwrap_or_else(|| "the supervisor of the queue ended".to_owned());
-                Err(Failure::Escalated { why }.into())
-            }
-            _ => Ok(()),
+        let is_current =
+            state.running.as_ref().is_some_and(|term| term.supervisor.get_id() == ended.get_id());
+        if !is_current {
+            return Ok(());
         }
+
+        let failure = state.arguments.policy.board.fatal_failure();
+        let why = failure.unwrap_or_else(|| "the supervisor of the queue ended".to_owned());
+        Err(Failure::Escalated { why }.into())
     }
 
     async fn post_stop(
@@ -142,83 +150,93 @@ impl Actor for QueueSupervisor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         state.tasks.cancel().await;
-        state.stop_queue(&myself).await;
+        state.stop_term(&myself).await;
         Ok(())
     }
 }
 
 impl State {
-    /// Spawns a task that reports the next leadership change, or a quorum's confirmation if the queue has not
-    /// started yet. Each message spawns the next such task, so exactly one runs at a time.
+    /// Spawns a task that reports the next change of the leadership, or the confirmation that this node waits
+    /// for. Each message spawns the next such task, so exactly one runs at a time.
     fn watch_leadership(&mut self) {
         let replica = Arc::clone(&self.arguments.replica);
-        let now = self.leadership.clone();
-        let is_open = self.queue.is_some();
+        let known = self.leadership.clone();
+        let is_running = self.running.is_some();
+        let needs_confirmation = known.is_me && !is_running;
         let pause = self.arguments.options.reconcile;
+
         self.tasks.spawn(async move {
             let mut leadership = replica.leadership();
-            let is_same =
-                |other: &Leadership| other.is_me == now.is_me && (!now.is_me || other.term == now.term);
+            // The term matters only while this node leads.
+            let has_changed =
+                |new: &Leadership| new.is_me != known.is_me || (known.is_me && new.term != known.term);
             tokio::select! {
-                never = faults::poll_faults_at(Point::Queue), if is_open => match never {},
-                changed = leadership.wait_for(|other| !is_same(other)) => {
-                    Ok(Message::Leadership(changed?.clone()))
-                }
-                began = confirm(&replica, pause), if now.is_me && !is_open => Ok(Message::Confirmed(began)),
+                never = faults::poll_faults_at(Point::Queue), if is_running => match never {},
+                changed = leadership.wait_for(has_changed) => Ok(Message::Leadership(changed?.clone())),
+                began = confirm(&replica, pause), if needs_confirmation => Ok(Message::Confirmed(began)),
             }
         });
     }
 
-    async fn start_queue(
+    async fn start_term(
         &mut self,
         myself: &ActorRef<Mail<Message>>,
         confirmed: Instant,
     ) -> Result<(), ActorProcessingErr> {
         let term = self.leadership.term;
-        let arguments = &self.arguments;
-        let table =
-            LeaseTable::new(arguments.options.lease).with_safe_job_time(arguments.options.safe_job_time);
-        let queue = LeaderContext {
-            replica: Arc::clone(&arguments.replica),
-            storage: arguments.storage.clone(),
-            gateway: arguments.gateway.clone(),
-            options: arguments.options.clone(),
-            leases: Arc::new(Leases::new(term, table, confirmed)),
-            connector: Connector::new(
-                Arc::clone(&arguments.replica),
-                arguments.options.outbox.clone(),
-                arguments.options.github_app.clone(),
-                arguments.storage.parts().tasks.clone(),
-            ),
-        };
-        let supervisor = Supervisor::new(arguments.policy.clone());
-        let (supervisor, _) =
-            Actor::spawn_linked(None, supervisor, children(&queue), myself.get_cell()).await?;
-        arguments.heartbeats.open(&queue.leases);
-        self.queue = Some(RunningQueue {
-            heartbeats: arguments.heartbeats.clone(),
-            board: queue.tasks().clone(),
-            leases: queue.leases,
+        let leader = self.arguments.context_for_term(term, confirmed);
+
+        let actor = Supervisor::new(self.arguments.policy.clone());
+        let (supervisor, _) = Actor::spawn_linked(None, actor, children(&leader), myself.get_cell()).await?;
+
+        self.arguments.heartbeats.open(&leader.leases);
+        self.running = Some(RunningTerm {
+            heartbeats: self.arguments.heartbeats.clone(),
+            board: leader.tasks().clone(),
+            leases: leader.leases,
             supervisor,
         });
         tracing::info!(term, "this node leads; queue started");
         Ok(())
     }
 
-    async fn stop_queue(&mut self, myself: &ActorRef<Mail<Message>>) {
-        let Some(queue) = self.queue.take() else { return };
-        queue.heartbeats.close(&queue.leases);
-        queue.supervisor.get_cell().unlink(myself.get_cell());
+    async fn stop_term(&mut self, myself: &ActorRef<Mail<Message>>) {
+        let Some(running) = self.running.take() else { return };
+        running.heartbeats.close(&running.leases);
+
+        // Unlink first, so that the end of the supervisor is not reported as a failure.
+        running.supervisor.get_cell().unlink(myself.get_cell());
         // An error only means that the supervisor had already stopped.
-        drop(queue.supervisor.stop_and_wait(None, None).await);
+        drop(running.supervisor.stop_and_wait(None, None).await);
         tracing::info!(term = self.leadership.term, "queue stopped");
+    }
+}
+
+impl Arguments {
+    fn context_for_term(&self, term: u64, confirmed: Instant) -> LeaderContext {
+        let table = LeaseTable::new(self.options.lease).with_safe_job_time(self.options.safe_job_time);
+        let connector = Connector::new(
+            Arc::clone(&self.replica),
+            self.options.outbox.clone(),
+            self.options.github_app.clone(),
+            self.storage.parts().tasks.clone(),
+        );
+
+        LeaderContext {
+            replica: Arc::clone(&self.replica),
+            storage: self.storage.clone(),
+            gateway: self.gateway.clone(),
+            options: self.options.clone(),
+            leases: Arc::new(Leases::new(term, table, confirmed)),
+            connector,
+        }
     }
 }
 
 /// Waits until a quorum confirms that this node is the leader, and returns when the successful check began.
 /// Before that, the local state may lack committed entries and a later leader may exist, so this node must
 /// not grant leases, cancel attempts or revoke placements.
-async fn confirm(replica: &SharedReplica, pause: std::time::Duration) -> Instant {
+async fn confirm(replica: &SharedReplica, pause: Duration) -> Instant {
     loop {
         let began = Instant::now();
         match replica.confirm().await {
@@ -229,35 +247,48 @@ async fn confirm(replica: &SharedReplica, pause: std::time::Duration) -> Instant
     }
 }
 
-type Work = BoxFuture<'static, Result<(), ActorProcessingErr>>;
-
-fn children(queue: &LeaderContext) -> Vec<Child> {
-    let task = |name, run: fn(LeaderContext, CancellationToken) -> Work| {
-        let queue = queue.clone();
-        Child::task(name, move |stop| run(queue.clone(), stop))
-    };
-    let scheduler_context = queue.clone();
-    let leases = task("leases", |queue, stop| Box::pin(leases::run(queue, stop)));
-    // A drill shows the backup as it is. Every other child starts, sends or deletes something.
-    if queue.replica.state().is_drill() {
+/// Lists the leader's children in the order in which they start. Their names appear in metrics.
+fn children(leader: &LeaderContext) -> Vec<Child> {
+    let leases = task(leader, "leases", leases::run);
+    // A cluster that was restored for a drill must show its backup unchanged. Every other child starts, sends
+    // or deletes something.
+    if leader.replica.state().is_drill() {
         return vec![leases];
     }
+
+    let scheduler_context = leader.clone();
     vec![
+        // The queue.
         leases,
-        task("dispatcher", |queue, stop| Box::pin(dispatcher::run(queue, stop))),
+        task(leader, "dispatcher", dispatcher::run),
         Child::with_mailbox("scheduler", move |backlog| (Scheduler, (scheduler_context.clone(), backlog))),
-        task("expansions", |queue, stop| Box::pin(expansions::run(queue, stop))),
-        task("decider", |queue, stop| Box::pin(decider::run(queue, stop))),
-        task("timer", |queue, stop| Box::pin(timer::run(queue, stop))),
-        task("outbox", |queue, stop| Box::pin(outbox::send_statuses(queue, stop))),
-        task("deployments", |queue, stop| Box::pin(outbox::send_deployments(queue, stop))),
-        task("notifier", |queue, stop| Box::pin(outbox::send_notifications(queue, stop))),
-        task("missed", |queue, stop| Box::pin(missed_webhooks::run(queue, stop))),
-        task("connections", |queue, stop| Box::pin(connection_watchers::run(queue, stop))),
-        task("polling", |queue, stop| Box::pin(polling::run(queue, stop))),
-        task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
-        task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
-        task("statements", |queue, stop| Box::pin(statements::run(queue, stop))),
-        task("pools", |queue, stop| Box::pin(pools::run(queue, stop))),
+        task(leader, "expansions", expansions::run),
+        task(leader, "decider", decider::run),
+        task(leader, "timer", timer::run),
+        // Forges.
+        task(leader, "outbox", outbox::send_statuses),
+        task(leader, "deployments", outbox::send_deployments),
+        task(leader, "notifier", outbox::send_notifications),
+        task(leader, "missed", missed_webhooks::run),
+        task(leader, "connections", connection_watchers::run),
+        task(leader, "polling", polling::run),
+        // Upkeep.
+        task(leader, "retention", retention::run),
+        task(leader, "resealing", resealing::run),
+        task(leader, "statements", statements::run),
+        task(leader, "pools", pools::run),
     ]
+}
+
+/// Builds a child that calls `run` on each of its starts.
+fn task<F>(
+    leader: &LeaderContext,
+    name: &'static str,
+    run: fn(LeaderContext, CancellationToken) -> F,
+) -> Child
+where
+    F: Future<Output = Result<(), ActorProcessingErr>> + Send + 'static,
+{
+    let leader = leader.clone();
+    Child::task(name, move |stop| Box::pin(run(leader.clone(), stop)))
 }

@@ -1,7 +1,11 @@
 //! Assigns each accepted delivery to a node that turns it into runs (expands it). Repeats the request until
 //! the expansion ends, and takes the delivery back if the node is too slow.
+//!
+//! The deliveries for one repository and ref form a *line*. They are expanded one at a time, in the order of
+//! their acceptance. A delivery that waits for a retry does not block later ones, but is tried once more
+//! before them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use cluster_state::ClusterState;
@@ -9,30 +13,43 @@ use common::tasks::Task;
 use domain::{
     Capability, Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Release, Reply, Timestamp,
 };
+use expansion::delivery::retry_delay;
+use faults::Point;
 use ractor::ActorProcessingErr;
-use state_machine::{Command, Effect};
-use tokio::sync::broadcast::error::RecvError;
+use state_machine::{AssignExpansion, Command, DeferDelivery, Effect};
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::gateway::Request;
-use crate::leader::LeaderContext;
-use expansion::delivery::retry_delay;
-use faults::Point;
+use crate::leader::{LeaderContext, Options};
+use crate::wakeups::{ticker, wait_for_effect};
 
 /// A round stops planning requests and proposals once it has this many.
 const MAX_ACTIONS: usize = 1024;
-/// How long an expansion in progress may block later deliveries for the same ref. The wait is limited because
-/// the repository may be large or its server may not answer.
+/// How long an expansion in progress may block its line. The wait is limited because the repository may be
+/// large or its server may not answer.
 const MAX_BLOCKING: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = queue.replica.effects();
-    let mut tick = tokio::time::interval(queue.options.reconcile);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub enum Action {
+    /// Ask a node to expand a delivery that is assigned to it.
+    Request { node: NodeId, delivery: DeliveryId, fence: Fence },
+    /// Assign a delivery, or take it back.
+    Propose(Box<Command>),
+}
+
+/// A delivery that is not expanded yet.
+#[derive(Clone, Copy)]
+struct PendingDelivery<'a> {
+    id: DeliveryId,
+    delivery: &'a Delivery,
+}
+
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = leader.replica.effects();
+    let mut ticker = ticker(leader.options.reconcile);
     let mut calls = JoinSet::new();
     let mut in_flight = HashSet::new();
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -41,42 +58,24 @@ pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result
                 in_flight.remove(&delivery?);
                 continue;
             }
-            effect = effects.recv() => match effect {
-                Ok((_, Effect::WakeExpansion | Effect::StartExpansion { .. }))
-                | Err(RecvError::Lagged(_)) => {}
-                Ok(_) => continue,
-                Err(RecvError::Closed) => return Err("the store has closed".into()),
-            },
-            _ = tick.tick() => {}
+            woken = wait_for_effect(&mut effects, concerns_expansions) => woken?,
+            _ = ticker.tick() => {}
         }
-        let state = queue.replica.state();
-        // Prefer nodes that take jobs, because the other nodes may lack disk space or a key.
-        let peers = |nodes: std::collections::BTreeSet<NodeId>| {
-            Vec::from_iter(state.peers().map(|(id, _)| *id).filter(|id| nodes.contains(id)))
-        };
-        let fit = peers(queue.leases.with_table(|table, now| table.candidates(&state, now)));
-        let live = if fit.is_empty() { peers(queue.leases.live()) } else { fit };
-        for action in plan_actions(&state, &live, &queue.options, &in_flight) {
+
+        let state = leader.replica.state();
+        let nodes = usable_nodes(&leader, &state);
+        for action in plan_actions(&state, &nodes, &leader.options, &in_flight) {
             match action {
                 Action::Request { node, delivery, fence } => {
                     if in_flight.insert(delivery) {
-                        let gateway = queue.gateway.clone();
-                        let tasks = queue.tasks().clone();
-                        calls.spawn(async move {
-                            let answer =
-                                gateway.call(node, Request::StartExpansion { delivery, fence }).await;
-                            tasks.record_for(Task::Expansions, node, &answer);
-                            delivery
-                        });
+                        calls.spawn(request_expansion(&leader, node, delivery, fence));
                     }
                 }
                 Action::Propose(command) => {
-                    match stop.run_until_cancelled(queue.propose(Task::Expansions, *command)).await {
-                        None => return Ok(()),
-                        Some(Ok(Reply::Refused(refusal))) => {
-                            tracing::debug!(%refusal, "expansion not assigned")
-                        }
-                        Some(_) => {}
+                    let proposal = leader.propose(Task::Expansions, *command);
+                    let Some(proposed) = stop.run_until_cancelled(proposal).await else { return Ok(()) };
+                    if let Ok(Reply::Refused(refusal)) = proposed {
+                        tracing::debug!(%refusal, "expansion not assigned");
                     }
                 }
             }
@@ -84,100 +83,160 @@ pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result
     }
 }
 
-pub enum Action {
-    Request { node: NodeId, delivery: DeliveryId, fence: Fence },
-    Propose(Box<Command>),
+fn concerns_expansions(effect: &Effect) -> bool {
+    matches!(effect, Effect::WakeExpansion | Effect::StartExpansion { .. })
 }
 
-/// Returns the requests to send and the commands to propose now. Deliveries for the same repository and ref
-/// are expanded one at a time, in the order of acceptance. A delivery that waits for a retry does not block
-/// later ones, but is tried once more before them.
+/// Returns the peers to which deliveries may be assigned.
+fn usable_nodes(leader: &LeaderContext, state: &ClusterState) -> Vec<NodeId> {
+    let peers_among = |nodes: BTreeSet<NodeId>| -> Vec<NodeId> {
+        state.peers().map(|(id, _)| *id).filter(|id| nodes.contains(id)).collect()
+    };
+
+    // Prefer nodes that take jobs, because the other nodes may lack disk space or a key.
+    let taking_jobs = peers_among(leader.leases.with_table(|table, now| table.candidates(state, now)));
+    if taking_jobs.is_empty() { peers_among(leader.leases.live()) } else { taking_jobs }
+}
+
+/// Returns the call that asks a node to expand a delivery. The call ends with the delivery's id.
+fn request_expansion(
+    leader: &LeaderContext,
+    node: NodeId,
+    delivery: DeliveryId,
+    fence: Fence,
+) -> impl Future<Output = DeliveryId> + use<> {
+    let gateway = leader.gateway.clone();
+    let tasks = leader.tasks().clone();
+
+    async move {
+        let answer = gateway.call(node, Request::StartExpansion { delivery, fence }).await;
+        tasks.record_for(Task::Expansions, node, &answer);
+        delivery
+    }
+}
+
+/// Returns the requests to send and the commands to propose now. `in_flight` has the deliveries whose request
+/// is under way.
 pub fn plan_actions(
     state: &ClusterState,
-    live: &[NodeId],
-    options: &crate::leader::Options,
+    nodes: &[NodeId],
+    options: &Options,
     in_flight: &HashSet<DeliveryId>,
 ) -> Vec<Action> {
     // The deliveries' timestamps are in cluster time, which may be ahead of this node's clock.
     let now = clock::now().max(state.now);
-    let pending =
-        state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, state.deliveries.get(id)?)));
-    let mut rows = BTreeMap::<_, Vec<_>>::new();
-    for (id, delivery) in pending {
-        let git_ref = &delivery.event.git_ref;
-        // A dispatch may name a branch without `refs/heads/`.
-        let name = git_ref.strip_prefix("refs/heads/").unwrap_or(git_ref);
-        // Deliveries created by the leader concern the default branch, but must not block pushes to it.
-        let is_from_leader = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule)
-            || delivery.event.warm_up.is_some();
-        let workflow = is_from_leader.then_some(&delivery.only_path);
-        rows.entry((delivery.repo, name, workflow)).or_default().push((id, delivery));
-    }
-    let age = |(id, delivery): &(DeliveryId, &Delivery)| (*delivery.accepted, *id);
-    let mut rows: Vec<_> = rows.into_values().collect();
-    rows.iter_mut().for_each(|row| row.sort_by_key(age));
-    rows.sort_by_key(|row| row.first().map(age));
+
     let mut actions = Vec::new();
-    for row in rows {
+    for line in lines(state) {
         if actions.len() >= MAX_ACTIONS {
             break;
         }
-        let mut is_busy = false;
-        for (id, delivery) in &row {
-            let DeliveryState::Expanding { node, fence, since } = &delivery.state else { continue };
-            let elapsed = now.millis_since(*since);
-            is_busy |= elapsed <= MAX_BLOCKING.as_millis() as u64;
-            if elapsed > options.expansion.as_millis() as u64 {
-                actions.push(Action::Propose(Box::new(Command::from(state_machine::DeferDelivery {
-                    delivery: *id,
-                    fence: *fence,
+
+        // Follow up on the line's expansions in progress.
+        let mut is_blocked = false;
+        for &PendingDelivery { id, delivery } in &line {
+            let DeliveryState::Expanding { node, fence, since } = delivery.state else { continue };
+            let elapsed_millis = now.millis_since(since);
+            is_blocked |= elapsed_millis <= MAX_BLOCKING.as_millis() as u64;
+
+            if elapsed_millis > options.expansion.as_millis() as u64 {
+                let take_back = DeferDelivery {
+                    delivery: id,
+                    fence,
                     reason: format!("node {node} did not expand it within {:?}", options.expansion),
                     not_before: now.plus_millis(retry_delay(delivery.tries).as_millis() as u64),
-                }))));
-            } else if !in_flight.contains(id) {
-                actions.push(Action::Request { node: *node, delivery: *id, fence: *fence });
+                };
+                actions.push(Action::Propose(Box::new(take_back.into())));
+            } else if !in_flight.contains(&id) {
+                actions.push(Action::Request { node, delivery: id, fence });
             }
         }
-        if let Some((id, delivery)) =
-            next_delivery(&row, now, state.release).filter(|_| !is_busy && !live.is_empty())
+
+        // Assign the line's next delivery.
+        if !is_blocked
+            && let Some(next) = next_delivery(&line, now, state.release)
+            && let Some(node) = next.choose_node(nodes)
         {
-            // Pick a node by the delivery's id and move to the next node on each retry, so that one node with
-            // a bad disk cannot block a delivery.
-            let node = live[(id.0 as usize).wrapping_add(usize::from(delivery.tries)) % live.len()];
-            actions.push(Action::Propose(Box::new(Command::from(state_machine::AssignExpansion {
-                delivery: id,
-                node,
-            }))));
+            let assign = AssignExpansion { delivery: next.id, node };
+            actions.push(Action::Propose(Box::new(assign.into())));
         }
     }
     actions
 }
 
-/// Picks the next delivery to expand among those for one ref: the first untried delivery, or else the first
-/// whose retry is due. An older delivery goes first if it has not been tried since the picked delivery became
-/// due.
+/// Groups the pending deliveries into lines. The oldest delivery is first in each line, and the oldest line
+/// is first.
+fn lines(state: &ClusterState) -> Vec<Vec<PendingDelivery<'_>>> {
+    let mut by_ref = BTreeMap::<_, Vec<_>>::new();
+    for (id, ()) in state.pending_deliveries.iter() {
+        let Some(delivery) = state.deliveries.get(id) else { continue };
+        let event = &delivery.event;
+
+        // A dispatch may name a branch without `refs/heads/`.
+        let git_ref = event.git_ref.strip_prefix("refs/heads/").unwrap_or(&event.git_ref);
+        // Deliveries created by the leader concern the default branch, but must not block pushes to it. So
+        // they have a line for each workflow.
+        let is_from_leader =
+            matches!(event.kind, EventKind::WorkflowRun | EventKind::Schedule) || event.warm_up.is_some();
+        let workflow = is_from_leader.then_some(&delivery.only_path);
+
+        let line = by_ref.entry((delivery.repo, git_ref, workflow)).or_default();
+        line.push(PendingDelivery { id: *id, delivery });
+    }
+
+    let acceptance_order = |pending: &PendingDelivery<'_>| (*pending.delivery.accepted, pending.id);
+    let mut lines: Vec<_> = by_ref.into_values().collect();
+    for line in &mut lines {
+        line.sort_by_key(acceptance_order);
+    }
+    lines.sort_by_key(|line| line.first().map(acceptance_order));
+    lines
+}
+
+/// Picks the delivery of a line that is to be expanded next.
 fn next_delivery<'a>(
-    row: &[(DeliveryId, &'a Delivery)],
+    line: &[PendingDelivery<'a>],
     now: Timestamp,
     release: Release,
-) -> Option<(DeliveryId, &'a Delivery)> {
-    let not_before = |delivery: &Delivery| match delivery.state {
-        DeliveryState::Pending { not_before, .. } => Some(not_before),
-        _ => None,
-    };
-    let due = |is_new: bool| {
-        row.iter().enumerate().find_map(|(index, (_, delivery))| {
-            let due = not_before(delivery).filter(|due| *due <= now && (!is_new || delivery.tries == 0));
-            Some((index, due?))
-        })
-    };
-    let (index, due) = due(true).or_else(|| due(false))?;
-    let was_tried = |delivery: &Delivery| {
-        let pause = retry_delay(delivery.tries).as_millis() as u64;
-        not_before(delivery).is_none_or(|next| next.0.saturating_sub(pause) >= due.0)
-    };
-    let before = row[..index]
-        .iter()
-        .find(|(_, delivery)| release.has(Capability::DeliveryOrder) && !was_tried(delivery));
-    before.or(row.get(index)).copied()
+) -> Option<PendingDelivery<'a>> {
+    let is_due = |pending: &PendingDelivery<'_>| pending.due_at().is_some_and(|due_at| due_at <= now);
+
+    // The candidate is the first new delivery that is due, or else the first retry that is due.
+    let first_new = line.iter().position(|pending| is_due(pending) && pending.delivery.tries == 0);
+    let index = first_new.or_else(|| line.iter().position(is_due))?;
+    let candidate = line[index];
+
+    // Nodes of the first release refuse to retry a delivery before its time.
+    if !release.has(Capability::DeliveryOrder) {
+        return Some(candidate);
+    }
+
+    // Each older delivery gets one more try before the candidate overtakes it.
+    let due_at = candidate.due_at()?;
+    let older = line[..index].iter().find(|older| older.last_tried_at().is_some_and(|at| at < due_at));
+    Some(older.copied().unwrap_or(candidate))
+}
+
+impl PendingDelivery<'_> {
+    /// Returns when the delivery may be assigned. None while a node expands it.
+    fn due_at(self) -> Option<Timestamp> {
+        match self.delivery.state {
+            DeliveryState::Pending { not_before, .. } => Some(not_before),
+            _ => None,
+        }
+    }
+
+    /// Returns when the last try ended, which was one retry delay before the next is due. None while a node
+    /// expands the delivery.
+    fn last_tried_at(self) -> Option<Timestamp> {
+        let delay_millis = retry_delay(self.delivery.tries).as_millis() as u64;
+        Some(Timestamp(self.due_at()?.0.saturating_sub(delay_millis)))
+    }
+
+    /// Picks a node by the delivery's id, and the next node on each retry, so that one node with a bad disk
+    /// cannot block a delivery. None if there are no nodes.
+    fn choose_node(self, nodes: &[NodeId]) -> Option<NodeId> {
+        let turn = (self.id.0 as usize).wrapping_add(usize::from(self.delivery.tries));
+        Some(nodes[turn.checked_rem(nodes.len())?])
+    }
 }

@@ -1,7 +1,7 @@
 //! Answers the heartbeats of nodes with leases.
 //!
-//! The receiver lives as long as the process, but leases belong to one term. So the leader's supervisor hands the
-//! receiver each term's leases, and takes them away when the term ends.
+//! The receiver lives as long as the process, but leases belong to one term. So the leader's supervisor hands
+//! the receiver each term's leases, and takes them away when the term ends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use domain::{BootId, HeldAttempt, NodeId};
 use parking_lot::Mutex;
 use planner::RenewError;
 
-use super::leases::Leases;
+use super::granted_leases::Leases;
 use crate::gateway::{Answer, GrantedLease, LeaseAnswer, Outcome, Rejection};
 use crate::replica::SharedReplica;
 
@@ -31,6 +31,7 @@ impl HeartbeatReceiver {
         self.current.lock().clone()
     }
 
+    /// Starts passing heartbeats to `leases`.
     pub(crate) fn open(&self, leases: &Arc<Leases>) {
         *self.current.lock() = Some(Arc::clone(leases));
     }
@@ -58,19 +59,22 @@ impl HeartbeatReceiver {
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
+
         let granted = leases.renew(node, boot, holdings, slots).map_err(|why| match why {
             RenewError::Expired => Rejection::NotRegistered,
             RenewError::NotLeader => Rejection::NotLeader,
         })?;
+
         // The node may have been declared lost during the renewal. The next lease check then drops the new
         // lease.
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
+
         Ok(GrantedLease {
             granted_millis: granted.as_millis() as u64,
             term: leases.term,
-            clock_micros: leases.began.elapsed().as_micros() as u64,
+            clock_micros: leases.now().as_micros() as u64,
         })
     }
 

@@ -1,4 +1,6 @@
-//! Measures how long attempts take to carry out a committed intent (cancel, pause or resume), for metrics.
+//! Measures, for metrics, how long attempts take to carry out an *intent*: a committed cancel, pause or
+//! resume.
+//!
 //! The start times are kept in the leader's memory, so intents that span a leader change are not measured.
 //! Pure.
 
@@ -26,29 +28,37 @@ impl Intent {
     }
 }
 
-/// Each job's pending cancel, pause or resume, with the time at which it was committed.
+#[derive(Debug)]
+struct PendingIntent {
+    intent: Intent,
+    committed_at: Instant,
+}
+
+/// The intent that each job has yet to carry out.
 #[derive(Debug, Default)]
-pub struct Intents(HashMap<JobId, (Intent, Instant)>);
+pub struct Intents(HashMap<JobId, PendingIntent>);
 
 impl Intents {
     /// Records a committed intent. Repeating an intent keeps its original time; a different intent replaces
     /// it.
     pub fn record(&mut self, job: JobId, intent: Intent, now: Instant) {
-        match self.0.get(&job) {
-            Some((present, _)) if *present == intent => {}
-            _ => {
-                self.0.insert(job, (intent, now));
-            }
+        if !self.is_pending(job, intent) {
+            self.0.insert(job, PendingIntent { intent, committed_at: now });
         }
     }
 
     /// Marks an intent as carried out. Returns how long it took, or None if it was not recorded.
     pub fn complete(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
-        let (present, since) = *self.0.get(&job)?;
-        (present == intent).then(|| {
-            self.0.remove(&job);
-            now.saturating_duration_since(since)
-        })
+        if !self.is_pending(job, intent) {
+            return None;
+        }
+
+        let pending = self.0.remove(&job)?;
+        Some(now.saturating_duration_since(pending.committed_at))
+    }
+
+    fn is_pending(&self, job: JobId, intent: Intent) -> bool {
+        self.0.get(&job).is_some_and(|pending| pending.intent == intent)
     }
 
     /// Drops a job's pending intent without measuring it.

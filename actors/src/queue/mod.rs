@@ -9,16 +9,18 @@
 //! - [`decider`] evaluates the jobs that depend on how others ended.
 //! - [`timer`] starts scheduled workflows, and ends the backoff of jobs.
 
+pub(crate) mod cron;
 pub(crate) mod decider;
 pub(crate) mod dispatcher;
 pub(crate) mod expansions;
+pub(crate) mod granted_leases;
 mod heartbeats;
 pub(crate) mod intents;
 pub(crate) mod leases;
 pub(crate) mod scheduler;
 pub(crate) mod timer;
 
+pub use cron::next_time;
 pub use heartbeats::HeartbeatReceiver;
-pub use timer::next_time;
 
 pub use crate::leader::Options;

@@ -1,5 +1,8 @@
 //! Plans placements on a snapshot of the state and proposes them. Each placement is verified again when it is
 //! applied.
+//!
+//! The actor alternates between two tasks. One waits for a change, and sends [`Message::Changed`]. The other
+//! makes and proposes a plan, and sends [`Message::Planned`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,19 +10,19 @@ use std::time::Duration;
 use cluster_state::JobCounts;
 use common::tasks::Task;
 use domain::{LogIndex, Reply};
+use faults::Point;
 use metrics::{counter, gauge, histogram};
 use planner::{Plan, Planner};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use state_machine::{Command, Placement, Reserve};
+use state_machine::{Command, Place, Placement, Reserve};
 use tokio::time::Instant;
 
 use crate::leader::LeaderContext;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
-    age_seconds, record_job_counts,
+    age_seconds, record_job_counts, seconds_between,
 };
-use faults::Point;
 
 /// After a plan that changed nothing, the scheduler pauses this many times as long as the planning took, so
 /// that unplaceable jobs cost the leader little time. The pause lasts from one to [`MAX_PAUSE_DEBOUNCES`]
@@ -35,14 +38,14 @@ pub(crate) struct Scheduler;
 pub(crate) enum Message {
     /// Jobs, nodes or leases may have changed, or the reconcile interval has passed.
     Changed,
-    /// A planning round has ended. `applied` is the last log entry that the plan is known to cover.
+    /// A planning round has ended. Holds the new values for the fields of [`State`] with these names.
     Planned { applied: LogIndex, planner: Box<Planner>, pause: Duration },
     /// The jobs were counted for the metrics.
     Counted,
 }
 
 pub(crate) struct State {
-    queue: LeaderContext,
+    leader: LeaderContext,
     tasks: Tasks<Message>,
     /// The log index that the last plan covered. A later entry triggers the next plan.
     applied: LogIndex,
@@ -51,7 +54,7 @@ pub(crate) struct State {
     /// The time to wait before the next plan, so that it covers a burst of changes.
     pause: Duration,
     /// When jobs were last counted for the metrics. None while a count is in progress.
-    counted: Option<Instant>,
+    counted_at: Option<Instant>,
 }
 
 impl Actor for Scheduler {
@@ -62,14 +65,19 @@ impl Actor for Scheduler {
     async fn pre_start(
         &self,
         myself: ActorRef<Self::Msg>,
-        (queue, backlog): Self::Arguments,
+        (leader, backlog): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let tasks = Tasks::new("scheduler", Address::new(myself, backlog));
-        let applied = LogIndex::default();
-        let pause = queue.options.debounce;
-        let mut state = State { queue, tasks, applied, planner: None, pause, counted: None };
+        let mut state = State {
+            tasks: Tasks::new("scheduler", Address::new(myself, backlog)),
+            applied: LogIndex::default(),
+            planner: None,
+            pause: leader.options.debounce,
+            counted_at: None,
+            leader,
+        };
+
         state.update_gauges();
-        state.wait_for_plan_trigger();
+        state.wait_for_change();
         Ok(state)
     }
 
@@ -81,13 +89,17 @@ impl Actor for Scheduler {
     ) -> Result<(), ActorProcessingErr> {
         match mail.open() {
             Message::Changed => state.plan(),
-            Message::Counted => state.counted = Some(Instant::now()),
+            Message::Counted => state.counted_at = Some(Instant::now()),
             Message::Planned { applied, planner, pause } => {
-                (state.applied, state.planner, state.pause) = (applied, Some(planner), pause);
-                if state.counted.take_if(|at| at.elapsed() >= COUNT_INTERVAL).is_some() {
+                state.applied = applied;
+                state.planner = Some(planner);
+                state.pause = pause;
+
+                if state.counted_at.is_some_and(|at| at.elapsed() >= COUNT_INTERVAL) {
+                    state.counted_at = None;
                     state.update_gauges();
                 }
-                state.wait_for_plan_trigger();
+                state.wait_for_change();
             }
         }
         Ok(())
@@ -95,6 +107,8 @@ impl Actor for Scheduler {
 
     async fn post_stop(&self, _: ActorRef<Self::Msg>, state: &mut State) -> Result<(), ActorProcessingErr> {
         state.tasks.cancel().await;
+
+        // The next leader reports these gauges from now on.
         for name in [QUEUE_OLDEST, QUEUE_BOUND, QUEUE_OVERDUE] {
             gauge!(name).set(0.0);
         }
@@ -104,111 +118,151 @@ impl Actor for Scheduler {
 }
 
 impl State {
-    fn wait_for_plan_trigger(&mut self) {
-        let queue = self.queue.clone();
-        let seen = self.applied;
+    /// Spawns the task that waits for a reason to plan again.
+    fn wait_for_change(&mut self) {
+        let leader = self.leader.clone();
+        let covered = self.applied;
+
         self.tasks.spawn(async move {
-            let mut applied = queue.replica.applied();
+            let mut applied = leader.replica.applied();
             tokio::select! {
                 never = faults::poll_faults_at(Point::Scheduler) => match never {},
-                changed = applied.wait_for(|index| *index > seen) => drop(changed?),
-                () = queue.leases.changed.notified() => {}
-                () = tokio::time::sleep(queue.options.reconcile) => {}
+                changed = applied.wait_for(|index| *index > covered) => drop(changed?),
+                () = leader.leases.changed.notified() => {}
+                () = tokio::time::sleep(leader.options.reconcile) => {}
             }
             Ok(Message::Changed)
         });
     }
 
+    /// Spawns the task that plans. The task borrows the planner, and returns it in its message.
     fn plan(&mut self) {
-        let queue = self.queue.clone();
-        let pause = self.pause;
-        let mut planner = self.planner.take().unwrap_or_default();
-        self.tasks.spawn(async move {
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
-            let applied = *queue.replica.applied().borrow();
-            let state = queue.replica.state();
-            let (candidates, asked) = queue.leases.with_table(|table, now| {
-                (if state.queue.is_empty() { BTreeSet::new() } else { table.candidates(&state, now) }, now)
-            });
-            // Plan on a blocking thread: a new leader's first plan reads the whole queue and must not delay
-            // heartbeats.
-            let planning = tokio::task::spawn_blocking(move || {
-                let since = Instant::now();
-                (planner.plan(&state, &candidates, clock::now()), since.elapsed(), planner, state, candidates)
-            });
-            let (plan, took, planner, state, candidates) = planning.await?;
-            if !state.queue.is_empty() {
-                histogram!(PLAN_SECONDS).record(took);
-            }
-            let debounce = queue.options.debounce;
-            let is_premature =
-                queue.leases.with_table(|table, _| table.is_premature(&plan, &state, &candidates, asked));
-            drop(state);
-            let pause = if !is_premature && propose_plan(&queue, plan).await {
-                // No debounce is needed: changes have already accumulated while the plan was being committed.
-                Duration::ZERO
-            } else {
-                (took * PAUSE_FACTOR).clamp(debounce, debounce * MAX_PAUSE_DEBOUNCES)
-            };
-            Ok(Message::Planned { applied, planner, pause })
-        });
+        let planner = self.planner.take().unwrap_or_default();
+        self.tasks.spawn(plan_round(self.leader.clone(), planner, self.pause));
     }
 
+    /// Sets the gauges of the queue. Spawns a task for those that need a count of the jobs.
     fn update_gauges(&mut self) {
-        let state = self.queue.replica.state();
+        let state = self.leader.replica.state();
         let now = clock::now().max(state.now);
-        let (first, last) =
-            self.planner.as_ref().and_then(|planner| planner.due_times()).unwrap_or((now, now));
-        gauge!(QUEUE_OVERDUE).set(now.millis_since(first) as f64 / 1000.0);
-        gauge!(QUEUE_BOUND).set(last.millis_since(now) as f64 / 1000.0);
+
+        let due_times = self.planner.as_ref().and_then(|planner| planner.due_times());
+        let (first_due, last_due) = due_times.unwrap_or((now, now));
+        gauge!(QUEUE_OVERDUE).set(seconds_between(first_due, now));
+        gauge!(QUEUE_BOUND).set(seconds_between(now, last_due));
+
         self.tasks.spawn(async move {
             let counting = tokio::task::spawn_blocking(move || {
                 let queued = state.queue.iter().filter_map(|(key, ())| state.jobs.get(&key.job));
-                (age_seconds(&state, queued.map(domain::Job::waiting_since)), state.job_counts())
+                let longest_wait = age_seconds(&state, queued.map(domain::Job::waiting_since));
+                (longest_wait, state.job_counts())
             });
-            let (oldest, counts) = counting.await?;
-            gauge!(QUEUE_OLDEST).set(oldest);
+            let (longest_wait, counts) = counting.await?;
+
+            gauge!(QUEUE_OLDEST).set(longest_wait);
             record_job_counts(&counts);
             Ok(Message::Counted)
         });
     }
 }
 
-/// Proposes a plan's reservations and placements, and returns whether any was accepted. The next plan covers
-/// whatever fails.
-async fn propose_plan(queue: &LeaderContext, Plan { reservations, placements }: Plan) -> bool {
+/// Waits for `pause`, and then makes one plan and proposes it.
+async fn plan_round(
+    leader: LeaderContext,
+    mut planner: Box<Planner>,
+    pause: Duration,
+) -> Result<Message, ActorProcessingErr> {
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
+
+    // Read the index before the state, so that the plan covers at least that entry.
+    let applied = *leader.replica.applied().borrow();
+    let state = leader.replica.state();
+    let (candidates, candidates_at) = leader.leases.with_table(|table, now| {
+        let candidates = if state.queue.is_empty() { BTreeSet::new() } else { table.candidates(&state, now) };
+        (candidates, now)
+    });
+
+    // Plan on a blocking thread: a new leader's first plan reads the whole queue and must not delay
+    // heartbeats. The thread hands back the values that were moved into it.
+    let planning = tokio::task::spawn_blocking(move || {
+        let began = Instant::now();
+        let plan = planner.plan(&state, &candidates, clock::now());
+        (plan, began.elapsed(), planner, state, candidates)
+    });
+    let (plan, took, planner, state, candidates) = planning.await?;
+    if !state.queue.is_empty() {
+        histogram!(PLAN_SECONDS).record(took);
+    }
+
+    // A plan is premature if it preempts jobs while nodes that may have room have yet to contact a new
+    // leader.
+    let is_premature =
+        leader.leases.with_table(|table, _| table.is_premature(&plan, &state, &candidates, candidates_at));
+    drop(state);
+    let has_changed_state = !is_premature && propose_plan(&leader, plan).await;
+
+    let next_pause = if has_changed_state {
+        // No debounce is needed: changes have already accumulated while the plan was being committed.
+        Duration::ZERO
+    } else {
+        let debounce = leader.options.debounce;
+        (took * PAUSE_FACTOR).clamp(debounce, debounce * MAX_PAUSE_DEBOUNCES)
+    };
+    Ok(Message::Planned { applied, planner, pause: next_pause })
+}
+
+/// Proposes a plan, and returns whether any part was accepted. The next plan covers whatever fails.
+async fn propose_plan(leader: &LeaderContext, plan: Plan) -> bool {
+    let has_reserved = propose_reservations(leader, plan.reservations).await;
+    let has_placed = propose_placements(leader, plan.placements).await;
+    has_reserved || has_placed
+}
+
+/// Returns whether any reservation was accepted.
+async fn propose_reservations(leader: &LeaderContext, reservations: Vec<Reserve>) -> bool {
     let mut has_reserved = false;
     for reservation in reservations {
-        if propose(queue, reservation.clone().into()).await.is_some() {
-            let Reserve { job, node, victims, out_of_turn } = reservation;
-            tracing::info!(%job, %node, ?victims, out_of_turn, "reserved room for a job");
-            has_reserved = true;
-            counter!(RESERVATIONS).increment(1);
-            counter!(PREEMPTIONS).increment(victims.len() as u64);
+        if propose(leader, reservation.clone().into()).await.is_none() {
+            continue;
         }
+        has_reserved = true;
+
+        let Reserve { job, node, victims, out_of_turn } = reservation;
+        tracing::info!(%job, %node, ?victims, out_of_turn, "reserved room for a job");
+        counter!(RESERVATIONS).increment(1);
+        counter!(PREEMPTIONS).increment(victims.len() as u64);
     }
+    has_reserved
+}
+
+/// Returns whether any placement was accepted.
+async fn propose_placements(leader: &LeaderContext, placements: Vec<Placement>) -> bool {
     if placements.is_empty() {
-        return has_reserved;
+        return false;
     }
-    let reply = propose(queue, Command::from(state_machine::Place { placements: placements.clone() })).await;
-    let Some(Reply::Placed { placed, refused }) = reply else { return has_reserved };
+
+    let reply = propose(leader, Place { placements: placements.clone() }.into()).await;
+    let Some(Reply::Placed { placed, refused }) = reply else { return false };
+
     for Placement { job, node, .. } in placements {
-        match refused.iter().find(|(other, _)| *other == job) {
+        match refused.iter().find(|(refused_job, _)| *refused_job == job) {
             Some((_, refusal)) => tracing::debug!(%job, %refusal, "placement refused"),
             None => tracing::info!(%job, %node, "job placed"),
         }
     }
     counter!(PLACEMENTS).increment(u64::from(placed));
-    has_reserved || placed > 0
+    placed > 0
 }
 
-async fn propose(queue: &LeaderContext, command: Command) -> Option<Reply> {
-    match queue.propose(Task::Scheduling, command).await {
-        Ok(Reply::Refused(refusal)) => tracing::debug!(%refusal, "part of a plan was refused"),
-        Ok(reply) => return Some(reply),
-        Err(_) => {}
+/// Returns the reply, or None if the command was refused or has failed.
+async fn propose(leader: &LeaderContext, command: Command) -> Option<Reply> {
+    match leader.propose(Task::Scheduling, command).await.ok()? {
+        Reply::Refused(refusal) => {
+            tracing::debug!(%refusal, "part of a plan was refused");
+            None
+        }
+        reply => Some(reply),
     }
-    None
 }

@@ -23,14 +23,12 @@ pub(super) struct Runner;
 
 /// The work that a runner is started for.
 pub(super) enum Duty {
-    Run {
-        slot: u16,
-        adopted: bool,
-    },
+    /// Runs the attempt. An adopted attempt has started before a restart.
+    Run { slot: u16, adopted: bool },
     /// Reports this result without running the attempt.
-    ReportEnd(AttemptResult),
+    EndWithoutRunning(AttemptResult),
     /// Reports a result that was stored on disk before a restart.
-    Report(AttemptReport),
+    ReportStored(AttemptReport),
     /// Removes the attempt's leftover containers and files.
     Clean,
 }
@@ -69,34 +67,32 @@ impl Actor for Runner {
         let mut state = State {
             tasks: Tasks::new("runner", Address::new(myself, backlog)),
             span: error_span!(parent: None, "attempt", id = %attempt),
-            paused: watch::channel(paused).0,
+            paused: watch::Sender::new(paused),
             cancel: CancellationToken::new(),
         };
-        let (progress, progress_updates) = watch::channel(AttemptProgress::default());
-        let task = |slot, adopted| Task {
-            attempt,
-            fence,
-            slot,
-            adopted,
-            start: StartRequest {
-                replica: Arc::clone(&context.replica),
-                node: context.options.facts.node,
-                attempt,
-                fence,
-            },
-            lease: deadline,
-            paused: state.paused.subscribe(),
-            cancel: state.cancel.clone(),
-            kill,
-            progress,
-        };
+
         match duty {
             Duty::Run { slot, adopted } => {
-                let task = task(slot, adopted);
+                let (progress, progress_updates) = watch::channel(AttemptProgress::default());
+                let node = context.options.facts.node;
+                let task = Task {
+                    attempt,
+                    fence,
+                    slot,
+                    adopted,
+                    start: StartRequest { replica: Arc::clone(&context.replica), node, attempt, fence },
+                    lease: deadline,
+                    paused: state.paused.subscribe(),
+                    cancel: state.cancel.clone(),
+                    kill,
+                    progress,
+                };
                 state.run(execution::run_attempt(context, task, progress_updates));
             }
-            Duty::ReportEnd(finished) => state.run(execution::report_end(context, attempt, fence, finished)),
-            Duty::Report(end) => state.run(execution::report_and_clean(context, end)),
+            Duty::EndWithoutRunning(finished) => {
+                state.run(execution::store_and_report(context, attempt, fence, finished))
+            }
+            Duty::ReportStored(end) => state.run(execution::report_and_clean(context, end)),
             Duty::Clean => state.run(async move { context.work.clean(attempt, fence).await }),
         }
         Ok(state)
@@ -123,6 +119,7 @@ impl Actor for Runner {
 }
 
 impl State {
+    /// Spawns the runner's only task. The runner stops when that task has ended.
     fn run(&mut self, duty: impl Future<Output = ()> + Send + 'static) {
         let duty = duty.instrument(self.span.clone());
         self.tasks.spawn(async move {

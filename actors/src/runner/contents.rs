@@ -1,4 +1,5 @@
-//! Announces which images and sources this node has, so that the planner can prefer it for jobs that need them.
+//! Announces which images and sources this node has, so that the planner can prefer it for jobs that need
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +17,13 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
     context.wait_until_ready_to_announce().await?;
+
     loop {
-        let is_current = context.options.facts.capacity.slots == 0 || update(&context).await;
+        let takes_jobs = context.options.facts.capacity.slots > 0;
+        let is_current = if takes_jobs { update(&context).await } else { true };
+
+        // A failed update is repeated after this pause. Otherwise, also wait until the contents may have
+        // changed.
         tokio::time::sleep(context.options.heartbeat * PAUSE_HEARTBEATS).await;
         if is_current {
             tokio::select! {
@@ -34,5 +40,9 @@ async fn update(context: &RunnerContext) -> bool {
     let Some(contents) = context.work.contents().await.map(Arc::new) else { return false };
     let node = context.options.facts.node;
     let known = context.replica.state().contents.get(&node).cloned().unwrap_or_default();
-    known == contents || context.announce("contents", AnnounceContents { node, contents }.into()).await
+    if known == contents {
+        return true;
+    }
+
+    context.announce("contents", AnnounceContents { node, contents }.into()).await
 }

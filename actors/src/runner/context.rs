@@ -30,7 +30,8 @@ use crate::replica::SharedReplica;
 /// have a slower clock.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// Most cleanups take less. The next job waits for those on this node.
+/// A cleanup that takes longer than this is slow. Until then, the next job may as well wait for the slot on
+/// this node.
 const SLOW_CLEANUP: Duration = Duration::from_secs(1);
 
 /// State shared by all actors and tasks of this module.
@@ -39,7 +40,8 @@ pub(super) struct RunnerContext {
     pub(super) replica: SharedReplica,
     pub(super) work: Arc<dyn Work>,
     pub(super) options: Arc<Options>,
-    pub(super) held: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
+    /// The attempts that have a runner. Lock them with [`Self::active_runners`].
+    pub(super) active_runners: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
     /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
     /// Like `deadline`, for the attempts of jobs that are safe to run twice. Never earlier than that.
@@ -53,7 +55,7 @@ pub(super) struct RunnerContext {
     pub(super) drained: Arc<AtomicBool>,
     /// Notified once the node's properties are announced, so that the heartbeat task can start offering
     /// slots.
-    pub(super) traits_announced: Arc<Notify>,
+    pub(super) properties_announced: Arc<Notify>,
     /// Notified when an attempt ends, because it may have pulled an image or fetched sources.
     pub(super) attempt_ended: Arc<Notify>,
     pub(super) supervisor: AddressSlot<SupervisorMessage>,
@@ -65,33 +67,38 @@ pub(super) struct ActiveRunner {
     pub(super) fence: Fence,
     /// The slot that the attempt occupies. None if nothing of the attempt runs.
     pub(super) slot: Option<u16>,
+    /// When the runner started.
     pub(super) since: Timestamp,
     pub(super) runner: Address<RunnerMessage>,
     pub(super) paused: bool,
     pub(super) cancelled: bool,
-    /// Whether the attempt ends at `safe_job_deadline` instead of `deadline`.
+    /// Whether the job is safe to run twice. Its attempt then ends at `safe_job_deadline` instead of
+    /// `deadline`.
     pub(super) is_safe: bool,
     /// Kills the attempt immediately. A mailbox message could arrive only after the lease is renewed, which
     /// would let the attempt keep running.
     pub(super) kill: CancellationToken,
-    /// Since when the replicated state no longer has the attempt on this node, and so counts its slot as free.
+    /// When this node saw that the replicated state no longer has the attempt here. The state counts its slot
+    /// as free from then on.
     pub(super) ended_at: Option<Instant>,
 }
 
 impl ActiveRunner {
-    /// Returns whether the attempt has ended a while ago, and its cleanup has not.
+    /// Returns whether the attempt has ended a while ago, and is still being cleaned up.
     pub(super) fn is_slow_to_clean(&self) -> bool {
         self.ended_at.is_some_and(|at| at.elapsed() >= SLOW_CLEANUP)
     }
 
     pub(super) fn cancel(&mut self) {
-        if !std::mem::replace(&mut self.cancelled, true) {
+        if !self.cancelled {
+            self.cancelled = true;
             self.runner.send(RunnerMessage::Cancel);
         }
     }
 
-    pub(super) fn pause(&mut self, paused: bool) {
-        if std::mem::replace(&mut self.paused, paused) != paused {
+    pub(super) fn set_paused(&mut self, paused: bool) {
+        if self.paused != paused {
+            self.paused = paused;
             self.runner.send(RunnerMessage::Pause(paused));
         }
     }
@@ -105,50 +112,55 @@ pub(super) fn current_job_state(
     fence: Fence,
 ) -> Option<JobState> {
     let job = state.jobs.get(&attempt.job)?;
-    let mine = job.node == node && job.fence == fence && job.attempts == attempt.number;
-    (mine && matches!(job.state, JobState::Placed | JobState::Running)).then_some(job.state)
+    let is_this_attempt = job.node == node && job.fence == fence && job.attempts == attempt.number;
+    let is_active = matches!(job.state, JobState::Placed | JobState::Running);
+    (is_this_attempt && is_active).then_some(job.state)
 }
 
 impl RunnerContext {
     pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, ActiveRunner>> {
-        self.held.lock()
+        self.active_runners.lock()
     }
 
     /// Changes the outcome to `Lost` if this node cancelled the attempt at its drain deadline, so that the
     /// job is queued again. Keeps the outcome if the job itself was cancelled or preempted.
     pub(super) fn adjust_for_drain(&self, attempt: AttemptId, finished: AttemptResult) -> AttemptResult {
         let was_drained = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
-        match was_drained && !self.replica.state().must_stop(attempt.job) {
-            true => {
-                AttemptResult { outcome: Outcome::Lost, reason: "its node drains".to_owned(), ..finished }
-            }
-            false => finished,
+        if !was_drained || self.replica.state().must_stop(attempt.job) {
+            return finished;
         }
+
+        AttemptResult { outcome: Outcome::Lost, reason: "its node drains".to_owned(), ..finished }
     }
 
+    /// Returns whether this node's drain deadline is over, by the cluster's time or by the local clock.
     pub(super) fn is_drained(&self) -> bool {
         let state = self.replica.state();
-        let mine = clock::now();
-        let now = state.now.max(Timestamp(mine.0.saturating_sub(CLOCK_TOLERANCE.as_millis() as u64)));
+        let local_time = Timestamp(clock::now().0.saturating_sub(CLOCK_TOLERANCE.as_millis() as u64));
+        let now = state.now.max(local_time);
         state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_past_drain_deadline(now))
     }
 
+    /// Waits until this process is registered, and every member's release understands announcements about
+    /// placement.
     pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
+
         let mut applied = self.replica.applied();
-        if !self.may_offer_slots() && !self.replica.state().release.has(Capability::Placement) {
+        let is_understood = || self.replica.state().release.has(Capability::Placement);
+        if !self.may_offer_slots() && !is_understood() {
             tracing::info!(
                 "taking no jobs until the cluster has this node's traits; a member of release 0.1 would prevent that"
             );
         }
-        while !self.replica.state().release.has(Capability::Placement) {
+        while !is_understood() {
             applied.changed().await?;
         }
         Ok(())
     }
 
-    /// Waits while this node has a secret key and the cluster knows of none. The artifacts of a job that ended
-    /// meanwhile would never be signed.
+    /// Waits while this node has a secret key and the cluster knows of none. The artifacts of a job that
+    /// ended meanwhile would never be signed.
     pub(super) async fn wait_for_first_key(&self) {
         let mut applied = self.replica.applied();
         let is_pending = || {
@@ -157,6 +169,7 @@ impl RunnerContext {
                 && !state.can_sign()
                 && !self.options.vault.key_ids().is_empty()
         };
+
         while is_pending() && applied.changed().await.is_ok() {}
     }
 
@@ -169,43 +182,56 @@ impl RunnerContext {
         &self.options.storage.parts().tasks
     }
 
-    /// Returns the configured properties, with what the node has found out about its engine.
-    pub(super) fn traits(&self) -> Arc<NodeProperties> {
-        let mut traits = Arc::clone(&self.options.traits);
-        let name = NETWORK_GUARD_ATTRIBUTE;
+    /// Returns the configured properties, with an attribute that says whether the engine can restrict a job's
+    /// network.
+    pub(super) fn properties(&self) -> Arc<NodeProperties> {
+        let mut properties = Arc::clone(&self.options.traits);
+
         // An announcement with too many attributes would be refused, and the node would take no jobs at all.
-        if self.work.takes_restricted_jobs() && traits.attributes.len() < MAX_NODE_PROPERTIES {
-            Arc::make_mut(&mut traits).attributes.insert(name.to_owned(), true.to_string());
-        } else if traits.attributes.contains_key(name) {
-            Arc::make_mut(&mut traits).attributes.remove(name);
+        let has_room = properties.attributes.len() < MAX_NODE_PROPERTIES;
+        if self.work.takes_restricted_jobs() && has_room {
+            Arc::make_mut(&mut properties)
+                .attributes
+                .insert(NETWORK_GUARD_ATTRIBUTE.to_owned(), "true".to_owned());
+        } else if properties.attributes.contains_key(NETWORK_GUARD_ATTRIBUTE) {
+            Arc::make_mut(&mut properties).attributes.remove(NETWORK_GUARD_ATTRIBUTE);
         }
-        traits
+        properties
     }
 
     /// Returns whether the replicated state has this node's current properties, which the planner needs to
     /// place jobs here correctly.
     pub(super) fn may_offer_slots(&self) -> bool {
         let state = self.replica.state();
-        let traits = &self.traits();
+        let properties = &self.properties();
+
         // While the cluster is at release 0.1, jobs cannot require node properties, so only taints matter.
         if !state.release.has(Capability::Placement) {
-            return traits.taints.is_empty();
+            return properties.taints.is_empty();
         }
-        state.node_properties(self.options.facts.node) == traits
+        state.node_properties(self.options.facts.node) == properties
     }
 
     /// Returns why a job that is placed here must not start. None for a job that has already started.
     pub(super) fn reason_not_to_start(&self, state: &ClusterState, job: JobId) -> Option<String> {
-        state.jobs.get(&job).filter(|job| job.state == JobState::Placed)?;
+        if state.jobs.get(&job)?.state != JobState::Placed {
+            return None;
+        }
         if let Some(obstacle) = self.options.fitness.obstacles().first() {
             return Some(obstacle.to_string());
         }
-        let traits = &self.traits();
-        state.property_mismatch(job, traits).or_else(|| {
-            let mut assigned = state.devices.get(&job)?.iter();
-            let (kind, id) =
-                assigned.find(|(kind, id)| traits.devices.get(kind).is_none_or(|ids| !ids.contains(id)))?;
-            Some(format!("it no longer has the {kind} device {id:?}"))
-        })
+
+        let properties = &self.properties();
+        if let Some(mismatch) = state.property_mismatch(job, properties) {
+            return Some(mismatch);
+        }
+
+        for (kind, id) in state.devices.get(&job)?.iter() {
+            let has_device = properties.devices.get(kind).is_some_and(|ids| ids.contains(id));
+            if !has_device {
+                return Some(format!("it no longer has the {kind} device {id:?}"));
+            }
+        }
+        None
     }
 }

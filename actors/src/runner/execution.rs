@@ -1,6 +1,12 @@
-//! Runs one attempt, stores its result on disk, reports it until it is applied, and cleans up.
+//! The work of a runner, in three stages. Each calls the next, and a runner may begin at any of them:
 //!
-//! A panic in the attempt's work fails the attempt, never the node.
+//! 1. [`run_attempt`] runs the attempt, and reports its progress. A panic here fails the attempt, never the
+//!    node.
+//! 2. [`store_and_report`] stores the result on disk, so that it survives a restart.
+//! 3. [`report_and_clean`] waits for copies of the output, and reports the result until it is applied. Then
+//!    it removes the attempt's containers and files, and the stored result.
+//!
+//! Cleaning up is idempotent. It also runs earlier if the disk is low, or if a stage takes long.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -26,8 +32,9 @@ use crate::supervisor::panic_message;
 /// reported. Most copies finish sooner, so they avoid the extra Raft entry.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
 
-/// On a low disk, the report waits this long for the cleanup. A hanging engine must not keep the job from ending.
-const CLEAN_FIRST_LIMIT: Duration = Duration::from_secs(30);
+/// On a low disk, the report waits this long for the cleanup. A hanging engine must not keep the job from
+/// ending.
+const EARLY_CLEANUP_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs an attempt, reports its result and cleans up.
 pub(super) async fn run_attempt(
@@ -38,34 +45,37 @@ pub(super) async fn run_attempt(
     let attempt = task.attempt;
     let fence = task.fence;
     let kill = task.kill.clone();
+
+    // Call `run` inside the guarded future, because the call itself may panic, not only the future that it
+    // returns.
     let work = Arc::clone(&context.work);
-    // The call itself may panic, not only the future that it returns.
-    let work = AssertUnwindSafe(async move {
+    let running = AssertUnwindSafe(async move {
         faults::at(Point::Life).await;
         work.run(task).await
     })
     .catch_unwind();
-    let finished = tokio::select! {
-        finished = work => finished,
-        // This never returns. It only reports progress while the work runs.
+    let ended = tokio::select! {
+        ended = running => ended,
         never = report_progress(&context, attempt, fence, progress_updates, &kill) => match never {},
     };
-    let panicked = finished.is_err();
-    let finished = finished.unwrap_or_else(|panic| {
-        let message = panic_message(&*panic).unwrap_or_default();
-        AttemptResult::new(Outcome::Failed, format!("the runner panicked: {message}"))
-    });
-    if panicked {
-        // After the panic, nothing supervises the attempt's container. Remove it before reporting the result.
-        context.work.clean(attempt, fence).await;
-    }
+
+    let result = match ended.map_err(|panic| panic_message(&*panic).unwrap_or_default()) {
+        Ok(result) => result,
+        Err(message) => {
+            // After the panic, nothing supervises the attempt's container. Remove it before reporting the
+            // result.
+            context.work.clean(attempt, fence).await;
+            AttemptResult::new(Outcome::Failed, format!("the runner panicked: {message}"))
+        }
+    };
     context.attempt_ended.notify_one();
-    let finished = context.adjust_for_drain(attempt, finished);
-    report_end(context, attempt, fence, finished).await;
+
+    let result = context.adjust_for_drain(attempt, result);
+    store_and_report(context, attempt, fence, result).await;
 }
 
 /// Stores an attempt's result on disk, reports it and cleans up.
-pub(super) async fn report_end(
+pub(super) async fn store_and_report(
     context: RunnerContext,
     attempt: AttemptId,
     fence: Fence,
@@ -73,16 +83,18 @@ pub(super) async fn report_end(
 ) {
     tracing::info!(%attempt, outcome = finished.outcome.as_str(), reason = finished.reason, "an attempt is over");
     counter!(ATTEMPTS, "outcome" => finished.outcome.as_str()).increment(1);
+
     let what = final_progress(finished);
     let end = AttemptReport { attempt, fence, node: context.options.facts.node, what };
     if store_result(&context, &end).await.is_err() {
         // The attempt's own files may be what leaves no room.
-        drop(tokio::time::timeout(CLEAN_FIRST_LIMIT, context.work.clean(attempt, fence)).await);
+        clean_early(&context, &end).await;
         // Report the result anyway. If the node crashes first, the attempt is lost.
         if let Err(error) = store_result(&context, &end).await {
             tracing::error!(%attempt, %error, "cannot store a result on disk; reporting it anyway");
         }
     }
+
     faults::at(Point::Kept).await;
     report_and_clean(context, end).await;
 }
@@ -93,32 +105,28 @@ async fn store_result(context: &RunnerContext, end: &AttemptReport) -> std::io::
     blocking(move || store(&root, &end)).await
 }
 
-/// Cleans up before the result is reported, if a disk is low. Sealing the log and committing the result may need the
-/// space, and the commit gives the slot to the next job.
+/// Cleans up before the result is reported, if a disk is low. Sealing the log and committing the result may
+/// need the space, and the commit gives the slot to the next job.
 pub(super) async fn clean_if_disk_is_low(context: &RunnerContext, end: &AttemptReport) {
     if context.work.is_disk_low() {
-        drop(tokio::time::timeout(CLEAN_FIRST_LIMIT, context.work.clean(end.attempt, end.fence)).await);
+        clean_early(context, end).await;
     }
+}
+
+/// Cleans up before the result is reported, but gives up after a time.
+async fn clean_early(context: &RunnerContext, end: &AttemptReport) {
+    drop(tokio::time::timeout(EARLY_CLEANUP_LIMIT, context.work.clean(end.attempt, end.fence)).await);
 }
 
 /// Reports a stored result until it is applied, then cleans up.
 pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
     let attempt = end.attempt;
     let fence = end.fence;
+
     clean_if_disk_is_low(&context, &end).await;
-    if let Some(supervisor) = context.supervisor.find() {
-        supervisor.send(SupervisorMessage::Stopped(attempt));
-    }
-    let finish = replicate_output(&context, &end).await;
-    let mut reported = propose_end(&context, &end, finish).await;
-    if let Some(why) = permanent_rejection(&reported) {
-        tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
-        reported = report(&context.replica, failure_report(end.clone(), &why)).await;
-    }
-    if faults::is_enabled(Bug::DoubleReport) {
-        reported = report(&context.replica, end).await;
-    }
-    match reported {
+    tell_supervisor(&context, SupervisorMessage::Stopped(attempt));
+
+    match report_result(&context, end).await {
         ReportOutcome::Applied => {}
         ReportOutcome::Refused(refusal) => {
             tracing::warn!(%attempt, %refusal, "the end of an attempt was refused: it came too late")
@@ -126,31 +134,56 @@ pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport)
         ReportOutcome::TooLarge(why) => {
             tracing::error!(%attempt, why, "cannot report the end of an attempt")
         }
+        // The node is stopping. The result stays on disk, and is reported after the restart.
         ReportOutcome::Stopped => return,
     }
     faults::at(Point::Reported).await;
+
     context.work.clean(attempt, fence).await;
     faults::at(Point::Cleaned).await;
+
     let root = context.options.attempts.clone();
     if let Err(join) = spawn_blocking(move || remove_stored(&root, attempt)).await {
         tracing::error!(%attempt, %join, "removing a stored result panicked");
     }
 }
 
-/// Proposes an attempt's end until it is applied. Cleans up meanwhile if that takes long, because freeing space must
-/// not depend on a commit.
+fn tell_supervisor(context: &RunnerContext, message: SupervisorMessage) {
+    if let Some(supervisor) = context.supervisor.find() {
+        supervisor.send(message);
+    }
+}
+
+/// Replicates an attempt's output and reports its result. If the cluster can never accept that, reports a
+/// failure.
+async fn report_result(context: &RunnerContext, end: AttemptReport) -> ReportOutcome {
+    let finish = replicate_output(context, &end).await;
+    let mut reported = propose_end(context, &end, finish).await;
+
+    if let Some(why) = permanent_rejection(&reported) {
+        tracing::error!(attempt = %end.attempt, why, "the end was not accepted; reporting a failure instead");
+        reported = report(&context.replica, failure_report(end.clone(), &why)).await;
+    }
+    if faults::is_enabled(Bug::DoubleReport) {
+        reported = report(&context.replica, end).await;
+    }
+    reported
+}
+
+/// Proposes an attempt's end until it is applied. Cleans up meanwhile if that takes long, because freeing
+/// space must not depend on a commit.
 async fn propose_end(context: &RunnerContext, end: &AttemptReport, finish: Command) -> ReportOutcome {
     let mut proposal = Box::pin(async {
         context.wait_for_first_key().await;
         propose(&context.replica, end.attempt, finish).await
     });
-    let clean = async {
+    let delayed_cleanup = async {
         tokio::time::sleep(context.options.heartbeat).await;
         context.work.clean(end.attempt, end.fence).await;
     };
     tokio::select! {
         reported = &mut proposal => reported,
-        () = clean => proposal.await,
+        () = delayed_cleanup => proposal.await,
     }
 }
 
@@ -162,11 +195,10 @@ async fn replicate_output(context: &RunnerContext, end: &AttemptReport) -> Comma
     if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
         return command;
     }
+
     let free_slot = async {
         context.work.clean(attempt, fence).await;
-        if let Some(supervisor) = context.supervisor.find() {
-            supervisor.send(SupervisorMessage::Cleaned(attempt));
-        }
+        tell_supervisor(context, SupervisorMessage::Cleaned(attempt));
         propose(&context.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
     };
     // Do not let a hanging container engine delay the report. The cleanup runs again after the report.
@@ -192,15 +224,17 @@ fn permanent_rejection(reported: &ReportOutcome) -> Option<String> {
 
 /// Builds a small failure report to replace a result that the cluster rejected.
 fn failure_report(end: AttemptReport, why: &str) -> AttemptReport {
-    let (was, log_bytes) = match &end.what {
+    let (real_outcome, log_bytes) = match &end.what {
         Progress::Finished { outcome, log_bytes, .. } => (outcome.as_str(), *log_bytes),
         _ => ("not over", 0),
     };
-    let reason = format!("its end ({was}) could not be reported: {why}");
+
+    let reason = format!("its end ({real_outcome}) could not be reported: {why}");
     let finished = AttemptResult { log_bytes, ..AttemptResult::new(Outcome::Failed, reason) };
     AttemptReport { what: final_progress(finished), ..end }
 }
 
+/// Converts an attempt's result to the form in which it is reported.
 fn final_progress(finished: AttemptResult) -> Progress {
     let AttemptResult { outcome, reason, steps, artifacts, log_bytes, outputs, annotations, details } =
         finished;
@@ -218,19 +252,11 @@ async fn report_progress(
     kill: &CancellationToken,
 ) -> std::convert::Infallible {
     let node = context.options.facts.node;
-    let mut last = AttemptProgress::default();
+    let mut previous = AttemptProgress::default();
+
     loop {
-        let now = progress_updates.borrow_and_update().clone();
-        let mut changes = Vec::new();
-        if now.steps != last.steps {
-            changes.push(Progress::Steps { steps: now.steps.clone() });
-        }
-        if let Some(since) = now.paused
-            && since.is_some() != context.replica.state().paused_attempts.contains(&attempt)
-        {
-            changes.push(since.map_or(Progress::Resumed, |at| Progress::Paused { at }));
-        }
-        for what in changes {
+        let current = progress_updates.borrow_and_update().clone();
+        for what in changes_to_report(context, attempt, &previous, &current) {
             let sent = report(&context.replica, AttemptReport { attempt, fence, node, what }).await;
             match sent {
                 ReportOutcome::Applied => continue,
@@ -242,10 +268,35 @@ async fn report_progress(
             }
             tracing::debug!(%attempt, ?sent, "progress report was not accepted");
         }
-        last = now;
+        previous = current;
+
         if progress_updates.changed().await.is_err() {
             // The attempt has finished and dropped its sender. The caller reports the result.
             std::future::pending::<()>().await;
         }
     }
+}
+
+fn changes_to_report(
+    context: &RunnerContext,
+    attempt: AttemptId,
+    previous: &AttemptProgress,
+    current: &AttemptProgress,
+) -> Vec<Progress> {
+    let mut changes = Vec::new();
+    if current.steps != previous.steps {
+        changes.push(Progress::Steps { steps: current.steps.clone() });
+    }
+
+    // `paused` is None while the attempt does not know whether it is paused. Once it knows, report any
+    // difference from the replicated state.
+    if let Some(paused_since) = current.paused {
+        let is_known_as_paused = context.replica.state().paused_attempts.contains(&attempt);
+        match paused_since {
+            Some(at) if !is_known_as_paused => changes.push(Progress::Paused { at }),
+            None if is_known_as_paused => changes.push(Progress::Resumed),
+            _ => {}
+        }
+    }
+    changes
 }

@@ -13,15 +13,17 @@ use super::context::{ActiveRunner, RunnerContext, current_job_state};
 use super::margin::Margin;
 use super::messages::SupervisorMessage;
 use super::options::Options;
-use crate::gateway::{Answer, Outcome as Reply, Rejection};
+use crate::gateway::{Answer, Outcome, Rejection};
 use crate::mailbox::AddressSlot;
 use crate::replica::SharedReplica;
+use crate::wakeups::ticker;
 
 /// New requests are refused while the runner supervisor's mailbox holds this many messages.
 const MAX_WAITING: usize = 1024;
 
-/// Delay before retrying when the executor fails to list the remaining attempts.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause between two rounds of killing all attempts. It keeps a cleanup that always fails from using a
+/// whole processor.
+const KILL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A snapshot of one runner, for display to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,12 +34,19 @@ pub struct RunnerStatus {
     pub waiting: usize,
 }
 
-/// Sends orders to this node's runner supervisor. Clones share their state.
+/// What a heartbeat tells the leader about this node's slots.
+pub(super) struct Offer {
+    pub(super) holdings: Vec<HeldAttempt>,
+    pub(super) free_slots: u16,
+}
+
+/// Sends requests to this node's runner supervisor. Clones share their state.
 #[derive(Clone)]
 pub struct Runners {
     pub(super) context: RunnerContext,
+    /// Whether the runner supervisor runs, and has adopted what its predecessor left.
     pub(super) ready: watch::Sender<bool>,
-    pub(super) busy: watch::Sender<usize>,
+    pub(super) runner_count: watch::Sender<usize>,
 }
 
 impl std::fmt::Debug for Runners {
@@ -54,37 +63,39 @@ impl Runners {
             work,
             margin: Margin::new(options.margin),
             options: Arc::new(options),
-            held: Arc::default(),
-            deadline: watch::channel(None).0,
-            safe_job_deadline: watch::channel(None).0,
-            registered: watch::channel(false).0,
+            active_runners: Arc::default(),
+            deadline: watch::Sender::new(None),
+            safe_job_deadline: watch::Sender::new(None),
+            registered: watch::Sender::new(false),
             drained: Arc::default(),
-            traits_announced: Arc::default(),
+            properties_announced: Arc::default(),
             attempt_ended: Arc::default(),
             supervisor: AddressSlot::default(),
         };
-        Self { context, ready: watch::channel(false).0, busy: watch::channel(0).0 }
+        Self { context, ready: watch::Sender::new(false), runner_count: watch::Sender::new(0) }
     }
 
     /// Returns the attempts that have a runner here, including finished attempts that are not reported yet.
     #[must_use]
     pub fn holdings(&self) -> Vec<HeldAttempt> {
-        let held = self.context.active_runners();
-        held.iter().map(|(id, h)| HeldAttempt { job: id.job, number: id.number, fence: h.fence }).collect()
+        self.context.active_runners().iter().map(|(id, runner)| held_attempt(*id, runner)).collect()
     }
 
     /// Returns the attempts and the number of free slots for a heartbeat.
     ///
-    /// The leader places jobs on a node for which the two add up to all slots. So while no slot is free, attempts
-    /// that are slow to clean are left out: a job that was placed on their slots could not start.
-    pub(super) fn offer(&self) -> (Vec<HeldAttempt>, u16) {
+    /// The leader places jobs on a node whose attempts and free slots add up to all its slots. It takes the
+    /// slot of an ended attempt as free. But a job cannot start while all slots are occupied, so the attempts
+    /// that are slow to clean are then left out. The sum falls short, and the leader places nothing here.
+    pub(super) fn offer(&self) -> Offer {
         let slots = usize::from(self.context.options.facts.capacity.slots);
-        let held = self.context.active_runners();
-        let has_free_slot = held.values().filter(|one| one.slot.is_some()).count() < slots;
-        let named = held.iter().filter(|(_, one)| has_free_slot || !one.is_slow_to_clean());
-        let holdings =
-            named.map(|(id, one)| HeldAttempt { job: id.job, number: id.number, fence: one.fence });
-        (holdings.collect(), slots.saturating_sub(held.len()) as u16)
+        let runners = self.context.active_runners();
+        let has_free_slot = runners.values().filter(|runner| runner.slot.is_some()).count() < slots;
+
+        let listed = runners.iter().filter(|(_, runner)| has_free_slot || !runner.is_slow_to_clean());
+        Offer {
+            holdings: listed.map(|(id, runner)| held_attempt(*id, runner)).collect(),
+            free_slots: slots.saturating_sub(runners.len()) as u16,
+        }
     }
 
     pub(crate) fn work(&self) -> &dyn Work {
@@ -93,11 +104,12 @@ impl Runners {
 
     #[must_use]
     pub fn statuses(&self) -> Vec<RunnerStatus> {
-        let status = |(attempt, held): (&AttemptId, &ActiveRunner)| RunnerStatus {
+        let status = |(attempt, active): (&AttemptId, &ActiveRunner)| RunnerStatus {
             attempt: *attempt,
-            since: held.since,
-            waiting: held.runner.backlog().count(),
+            since: active.since,
+            waiting: active.runner.backlog().count(),
         };
+
         let mut all: Vec<_> = self.context.active_runners().iter().map(status).collect();
         all.sort_by_key(|runner| runner.attempt);
         all
@@ -109,64 +121,72 @@ impl Runners {
     /// # Errors
     /// [`Rejection::Unavailable`] while this node starts, [`Rejection::Busy`] if too many requests are
     /// queued.
-    pub async fn start(&self, attempt: AttemptId, fence: Fence) -> Reply {
-        self.order(fence, SupervisorMessage::Start(attempt, fence)).await
+    pub async fn start(&self, attempt: AttemptId, fence: Fence) -> Outcome {
+        self.send_when_applied(fence, SupervisorMessage::Start(attempt, fence)).await
     }
 
     /// Asks the runner supervisor to cancel an attempt. Returns once the request is queued.
     ///
     /// # Errors
     /// Fails in the same cases as [`Runners::start`].
-    pub async fn cancel(&self, attempt: AttemptId, fence: Fence) -> Reply {
-        self.order(fence, SupervisorMessage::Cancel(attempt, fence)).await
+    pub async fn cancel(&self, attempt: AttemptId, fence: Fence) -> Outcome {
+        self.send_when_applied(fence, SupervisorMessage::Cancel(attempt, fence)).await
     }
 
     /// Asks the runner supervisor to turn a delivery into runs. Returns once the request is queued.
     ///
     /// # Errors
     /// Fails in the same cases as [`Runners::start`].
-    pub async fn expand(&self, delivery: DeliveryId, fence: Fence) -> Reply {
-        self.order(fence, SupervisorMessage::Expand(delivery, fence)).await
+    pub async fn expand(&self, delivery: DeliveryId, fence: Fence) -> Outcome {
+        self.send_when_applied(fence, SupervisorMessage::Expand(delivery, fence)).await
     }
 
     /// Sends a message to the runner supervisor once this node has applied the log entry at `fence`. Before
     /// that, the local state lacks the attempt or delivery that the message refers to.
-    async fn order(&self, fence: Fence, order: SupervisorMessage) -> Reply {
+    async fn send_when_applied(&self, fence: Fence, message: SupervisorMessage) -> Outcome {
         if !*self.ready.borrow() {
             return Err(Rejection::Unavailable);
         }
+
         let mut applied = self.context.replica.applied();
         applied.wait_for(|index| *index >= fence.0).await.map_err(|_| Rejection::Unavailable)?;
-        self.send(order)?;
+        self.send(message)?;
         Ok(Answer::Done)
     }
 
-    pub(super) fn send(&self, order: SupervisorMessage) -> Result<(), Rejection> {
+    pub(super) fn send(&self, message: SupervisorMessage) -> Result<(), Rejection> {
         let supervisor = self.context.supervisor.find().ok_or(Rejection::Unavailable)?;
         if supervisor.backlog().count() >= MAX_WAITING {
             return Err(Rejection::Busy);
         }
-        supervisor.send(order).then_some(()).ok_or(Rejection::Unavailable)
+        if supervisor.send(message) { Ok(()) } else { Err(Rejection::Unavailable) }
     }
 
     /// Kills, cancels, pauses or resumes each attempt as the replicated state requires. Idempotent.
     pub(super) fn sync_with_state(&self) {
         let state = self.context.replica.state();
         let node = self.context.options.facts.node;
-        for (attempt, held) in self.context.active_runners().iter_mut() {
-            if current_job_state(&state, node, *attempt, held.fence).is_none() {
-                held.kill.cancel();
-                held.ended_at.get_or_insert_with(Instant::now);
+
+        for (attempt, runner) in self.context.active_runners().iter_mut() {
+            if current_job_state(&state, node, *attempt, runner.fence).is_none() {
+                runner.kill.cancel();
+                runner.ended_at.get_or_insert_with(Instant::now);
             }
             if state.must_stop(attempt.job) {
-                held.cancel();
+                runner.cancel();
             }
-            held.pause(state.paused_runs.contains(&attempt.job.run));
+            runner.set_paused(state.paused_runs.contains(&attempt.job.run));
         }
-        // The leader sends no orders to workers. A start that is refused now is tried again at the next heartbeat.
-        for (id, job) in state.held_jobs(node).take_while(|_| state.is_worker(node)) {
-            if !self.context.active_runners().contains_key(&job.attempt_id(id)) {
-                drop(self.send(SupervisorMessage::Start(job.attempt_id(id), job.fence)));
+
+        // The leader sends no requests to workers, so a worker starts its attempts itself.
+        if !state.is_worker(node) {
+            return;
+        }
+        for (id, job) in state.held_jobs(node) {
+            let attempt = job.attempt_id(id);
+            if !self.context.active_runners().contains_key(&attempt) {
+                // A start that is refused now is tried again at the next heartbeat.
+                drop(self.send(SupervisorMessage::Start(attempt, job.fence)));
             }
         }
     }
@@ -176,33 +196,38 @@ impl Runners {
         if !self.context.is_drained() {
             return;
         }
-        let mut held = self.context.active_runners();
-        let mut running = held.values_mut().filter(|held| !held.cancelled).peekable();
-        if running.peek().is_some() {
-            // `adjust_for_drain` reads this flag when the cancelled attempts end.
-            self.context.drained.store(true, Ordering::Relaxed);
+
+        let mut runners = self.context.active_runners();
+        let uncancelled: Vec<_> = runners.values_mut().filter(|runner| !runner.cancelled).collect();
+        let attempts = uncancelled.len();
+        if attempts == 0 {
+            return;
         }
-        let ended = running.map(ActiveRunner::cancel).count();
-        if ended > 0 {
-            tracing::info!(attempts = ended, "drain deadline reached: cancelling all attempts");
+
+        // `adjust_for_drain` reads this flag when the cancelled attempts end.
+        self.context.drained.store(true, Ordering::Relaxed);
+        for runner in uncancelled {
+            runner.cancel();
         }
+        tracing::info!(attempts, "drain deadline reached: cancelling all attempts");
     }
 
     /// Waits until this node has no runners and no placed jobs. Unless the node is draining, new jobs may
     /// still arrive afterwards.
     pub async fn wait_until_idle(&self) {
-        let mut busy = self.busy.subscribe();
+        let mut runner_count = self.runner_count.subscribe();
         let mut applied = self.context.replica.applied();
         let node = self.context.options.facts.node;
         loop {
-            let given = self.context.replica.state().held_jobs(node).next().is_some();
-            if *busy.borrow_and_update() == 0 && !given {
+            let has_jobs = self.context.replica.state().held_jobs(node).next().is_some();
+            if *runner_count.borrow_and_update() == 0 && !has_jobs {
                 return;
             }
+
             tokio::select! {
-                // `self` owns the sender of `busy`. The sender of `applied` closes only with the store, and
-                // then no more jobs arrive.
-                changed = busy.changed() => if changed.is_err() { return },
+                // `self` owns the sender of `runner_count`. The sender of `applied` closes only with the
+                // store, and then no more jobs arrive.
+                changed = runner_count.changed() => if changed.is_err() { return },
                 changed = applied.changed() => if changed.is_err() { return },
             }
         }
@@ -218,23 +243,27 @@ impl Runners {
     /// Kills all attempts and removes all slot networks, after this node has been removed from the cluster.
     /// Returns when the cleanup is complete. The attempts' results are not reported.
     pub async fn kill_all_attempts(&self) {
+        // End the lease now, so that the runner supervisor kills the attempts.
         self.context.safe_job_deadline.send_replace(Some(Instant::now()));
         self.context.deadline.send_replace(Some(Instant::now()));
-        // The pause between rounds keeps a cleanup that always fails from using a whole processor.
-        let mut rounds = tokio::time::interval(POLL_INTERVAL);
-        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
+        let mut rounds = ticker(KILL_INTERVAL);
         loop {
             rounds.tick().await;
-            match self.context.work.survivors().await {
-                Ok(survivors) if survivors.is_empty() => break,
-                Ok(survivors) => {
-                    for Survivor { attempt, fence, .. } in survivors {
-                        self.context.work.clean(attempt, fence).await;
-                    }
-                }
-                Err(_) => {}
+            let Ok(survivors) = self.context.work.survivors().await else { continue };
+            if survivors.is_empty() {
+                break;
+            }
+            for Survivor { attempt, fence, .. } in survivors {
+                self.context.work.clean(attempt, fence).await;
             }
         }
-        self.context.work.tidy(0).await;
+
+        let slots_to_keep = 0;
+        self.context.work.tidy(slots_to_keep).await;
     }
+}
+
+fn held_attempt(id: AttemptId, runner: &ActiveRunner) -> HeldAttempt {
+    HeldAttempt { job: id.job, number: id.number, fence: runner.fence }
 }

@@ -12,13 +12,15 @@ use domain::{NodeId, Reply};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use state_machine::Command;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::handle::Runners;
+use super::context::RunnerContext;
+use super::handle::{Offer, Runners};
 use super::margin::ClockReading;
 use crate::gateway::{Answer, CallError, Gateway, GrantedLease, Rejection, Request};
 use crate::replica::{Leadership, ProposeError};
+use crate::wakeups::ticker;
 
 /// Shortens the heartbeat interval by this factor after [`HeartbeatOutcome::RetrySoon`] or
 /// [`HeartbeatOutcome::NotRegistered`].
@@ -27,7 +29,8 @@ const RETRY_DIVISOR: u32 = 8;
 /// Tells the heartbeat loop what to do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum HeartbeatOutcome {
-    /// Wait for the normal interval: the lease was renewed, or there is no leader.
+    /// Wait for the normal interval: the lease was renewed, there is no leader, or the registration has
+    /// failed.
     Done,
     /// Send the next heartbeat early: the leader did not answer or has changed, or the node has just regained
     /// its lease and can offer slots again.
@@ -36,78 +39,88 @@ enum HeartbeatOutcome {
     NotRegistered,
 }
 
+/// What the heartbeat task knows about this process's registration.
+#[derive(Default)]
+struct Registration {
+    /// Begins as false after each restart of the task. Registering again is harmless.
+    is_done: bool,
+    /// When the first registration with an unknown result was sent. It may have been applied, so the first
+    /// lease counts from then.
+    pending_since: Option<Instant>,
+}
+
 pub(super) async fn run(
     runners: Runners,
     gateway: Gateway,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(runners.context.options.heartbeat);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut leadership = runners.context.replica.leadership();
-    // Register again after each restart of this task. Registration is idempotent.
-    let mut registered = false;
-    let mut pending_since = None;
+    let context = &runners.context;
+    let mut ticker = ticker(context.options.heartbeat);
+    let mut leadership = context.replica.leadership();
+    let mut registration = Registration::default();
+
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             never = faults::poll_faults_at(Point::Heart) => match never {},
-            _ = tick.tick() => {}
+            _ = ticker.tick() => {}
             // Send a heartbeat to a new leader at once.
             changed = leadership.changed() => changed?,
-            () = runners.context.traits_announced.notified() => {}
+            () = context.properties_announced.notified() => {}
         }
-        let beat = async {
-            if !registered {
-                registered = register(&runners, &mut pending_since).await;
-            }
-            if !registered {
-                return HeartbeatOutcome::Done;
-            }
-            runners.sync_with_state();
-            runners.cancel_if_drained();
-            let beat = send_heartbeat(&runners, &gateway).await;
-            registered = beat != HeartbeatOutcome::NotRegistered;
-            beat
-        };
-        match stop.run_until_cancelled(beat).await {
+
+        match stop.run_until_cancelled(beat(&runners, &gateway, &mut registration)).await {
             None => return Ok(()),
             Some(HeartbeatOutcome::Done) => {}
             Some(HeartbeatOutcome::RetrySoon | HeartbeatOutcome::NotRegistered) => {
-                tick.reset_after(runners.context.options.heartbeat / RETRY_DIVISOR);
+                ticker.reset_after(context.options.heartbeat / RETRY_DIVISOR);
             }
         }
     }
 }
 
-/// Registers this node with the cluster if its executor answers, and returns whether that succeeded.
-/// `pending_since` holds the send time of the first registration whose result is unknown.
-async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> bool {
-    let fail = |why: &str| runners.context.tasks().record_failure(Task::Registration, "", why);
-    if let Err(error) = runners.context.work.survivors().await {
-        fail(&format!("the executor does not answer: {error}"));
+/// Runs one round: registers if necessary, ends the attempts that must end, and sends a heartbeat.
+async fn beat(runners: &Runners, gateway: &Gateway, registration: &mut Registration) -> HeartbeatOutcome {
+    if !registration.is_done {
+        registration.is_done = register(&runners.context, &mut registration.pending_since).await;
+        if !registration.is_done {
+            return HeartbeatOutcome::Done;
+        }
+    }
+
+    runners.sync_with_state();
+    runners.cancel_if_drained();
+
+    let outcome = send_heartbeat(runners, gateway).await;
+    if outcome == HeartbeatOutcome::NotRegistered {
+        registration.is_done = false;
+    }
+    outcome
+}
+
+/// Registers this node with the cluster if it is able to work, and returns whether that succeeded.
+async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) -> bool {
+    let record_failure = |why: &str| context.tasks().record_failure(Task::Registration, "", why);
+
+    // Listing the attempts shows whether the executor works.
+    if let Err(error) = context.work.survivors().await {
+        record_failure(&format!("the executor does not answer: {error}"));
         return false;
     }
-    if !runners.context.margin.leaves_half_of_lease(runners.context.options.first_lease, Instant::now()) {
-        fail("this machine was stalled recently, or its clock is slow");
+    if !context.margin.leaves_half_of_lease(context.options.first_lease, Instant::now()) {
+        record_failure("this machine was stalled recently, or its clock is slow");
         return false;
     }
-    let facts = runners.context.options.facts.clone();
+
     let sent = pending_since.unwrap_or_else(Instant::now);
-    match runners.context.replica.propose(Command::RegisterNode(facts)).await {
+    match context.replica.propose(Command::RegisterNode(context.options.facts.clone())).await {
         Ok(Reply::Refused(refusal)) => {
-            fail(&format!("the cluster refused to register this node: {refusal}"));
+            record_failure(&format!("the cluster refused to register this node: {refusal}"));
             false
         }
         Ok(_) => {
-            runners.context.tasks().record_success(Task::Registration, "");
             *pending_since = None;
-            runners.context.margin.restart_comparison();
-            // Only a process's first registration grants a lease. Adopted attempts run on that lease until a
-            // heartbeat renews it.
-            if !*runners.context.registered.borrow() {
-                extend_lease(runners, sent, runners.context.options.first_lease);
-            }
-            runners.context.registered.send_replace(true);
+            complete_registration(context, sent);
             true
         }
         Err(error) => {
@@ -120,12 +133,25 @@ async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> boo
     }
 }
 
+fn complete_registration(context: &RunnerContext, sent: Instant) {
+    context.tasks().record_success(Task::Registration, "");
+    context.margin.restart_comparison();
+
+    // Only a process's first registration grants a lease. Adopted attempts run on that lease until a
+    // heartbeat renews it.
+    let is_first = !*context.registered.borrow();
+    if is_first {
+        extend_lease(context, sent, context.options.first_lease);
+    }
+    context.registered.send_replace(true);
+}
+
 /// Extends the deadline for attempts with a lease that was requested at `sent`. Never shortens the deadline,
 /// because earlier leases stay valid.
-fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
-    let margin = runners.context.margin.for_lease(lease, Instant::now());
-    let left = lease.saturating_sub(margin);
-    if left.is_zero() {
+fn extend_lease(context: &RunnerContext, sent: Instant, lease: Duration) {
+    let margin = context.margin.for_lease(lease, Instant::now());
+    let usable = lease.saturating_sub(margin);
+    if usable.is_zero() {
         // Either the lease is very short, because the leader may have lost its leadership, or the margin is
         // too large.
         tracing::warn!(
@@ -135,39 +161,49 @@ fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
         );
         return;
     }
-    let deadline = sent + faults::perceived_lease(left);
-    let for_safe_jobs = deadline.max(sent + runners.context.options.safe_job_time);
-    runners.context.safe_job_deadline.send_modify(|old| *old = Some(for_safe_jobs).max(*old));
-    runners.context.deadline.send_modify(|old| *old = Some(deadline).max(*old));
+
+    let deadline = sent + faults::perceived_lease(usable);
+    let safe_job_deadline = deadline.max(sent + context.options.safe_job_time);
+    // Set `deadline` last, because its change wakes the runner supervisor, which then reads both.
+    context.safe_job_deadline.send_modify(|old| *old = Some(safe_job_deadline).max(*old));
+    context.deadline.send_modify(|old| *old = Some(deadline).max(*old));
 }
 
 /// Sends one heartbeat to the current leader. Gives up when the leader changes.
 async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcome {
     let context = &runners.context;
     let mut leadership = context.replica.leadership();
-    let now = |l: &Leadership| l.leader.as_ref().map(|(id, _)| NodeId(*id));
-    let leader = now(&leadership.borrow_and_update());
+    let leader = leader_id(&leadership.borrow_and_update());
     let Some(leader) = leader else { return HeartbeatOutcome::Done };
-    let facts = &context.options.facts;
-    let (holdings, free) = runners.offer();
+
+    let Offer { holdings, free_slots } = runners.offer();
     let sent = Instant::now();
-    let has_lease = || context.deadline.borrow().is_some_and(|until| until > sent);
     // Without a lease this node cannot start attempts, so it offers no slots.
-    let offers = has_lease();
+    let had_lease = has_lease_at(context, sent);
     let can_work = context.may_offer_slots() && context.options.fitness.obstacles().is_empty();
-    let slots = if offers && can_work { free } else { 0 };
+    let slots = if had_lease && can_work { free_slots } else { 0 };
+
+    let facts = &context.options.facts;
     let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };
     let answer = tokio::select! {
         answer = gateway.call(leader, request) => answer,
-        _ = leadership.wait_for(|l| now(l) != Some(leader)) => return HeartbeatOutcome::RetrySoon,
+        _ = leadership.wait_for(|new| leader_id(new) != Some(leader)) => return HeartbeatOutcome::RetrySoon,
     };
+
     match answer {
         Ok(Answer::Lease(GrantedLease { granted_millis, term, clock_micros })) => {
-            let leader = Duration::from_micros(clock_micros);
-            context.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
-            extend_lease(runners, sent, Duration::from_millis(granted_millis));
+            let leader_clock = Duration::from_micros(clock_micros);
+            context.margin.record_reading(ClockReading {
+                term,
+                leader: leader_clock,
+                sent,
+                received: Instant::now(),
+            });
+            extend_lease(context, sent, Duration::from_millis(granted_millis));
+
             // After a time without a lease, send another heartbeat soon to offer the slots again.
-            if offers || !has_lease() { HeartbeatOutcome::Done } else { HeartbeatOutcome::RetrySoon }
+            let has_regained_lease = !had_lease && has_lease_at(context, sent);
+            if has_regained_lease { HeartbeatOutcome::RetrySoon } else { HeartbeatOutcome::Done }
         }
         Ok(answer) => {
             tracing::warn!(?answer, "unexpected answer to a heartbeat");
@@ -182,4 +218,12 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
             HeartbeatOutcome::RetrySoon
         }
     }
+}
+
+fn leader_id(leadership: &Leadership) -> Option<NodeId> {
+    leadership.leader.as_ref().map(|(id, _)| NodeId(*id))
+}
+
+fn has_lease_at(context: &RunnerContext, time: Instant) -> bool {
+    context.deadline.borrow().is_some_and(|deadline| deadline > time)
 }

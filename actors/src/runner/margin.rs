@@ -21,15 +21,16 @@ const PROBE_SLEEP: Duration = Duration::from_millis(50);
 /// A measured stall loses half of its weight in this time.
 pub const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Clocks are compared over at least this time. Over a shorter time, network delay would hide the difference.
-const BASELINE_MIN: Duration = Duration::from_secs(10);
+const MIN_COMPARISON: Duration = Duration::from_secs(10);
 /// Clocks are compared over at most this time, because clock rates change with temperature and time
 /// synchronization.
-const BASELINE_MAX: Duration = Duration::from_secs(600);
+const MAX_COMPARISON: Duration = Duration::from_secs(600);
 
 /// The leader's clock value from one heartbeat reply, with the local times of the request and the reply.
 #[derive(Debug, Clone, Copy)]
 pub struct ClockReading {
     pub term: u64,
+    /// The time on the leader's clock, which starts at zero in each term.
     pub leader: Duration,
     pub sent: Instant,
     pub received: Instant,
@@ -45,13 +46,20 @@ pub struct Margin {
 
 #[derive(Debug, Default)]
 struct Measurements {
-    /// The longest recent stall, decayed up to the instant stored with it.
-    stall: Option<(Duration, Instant)>,
-    /// The baseline against which later clock readings are compared.
-    first: Option<ClockReading>,
+    /// The longest recent stall.
+    stall: Option<Stall>,
+    /// The reading with which later ones are compared.
+    reference: Option<ClockReading>,
     /// A lower bound of how much faster the leader's clock runs: 0.001 means one millisecond per
     /// second.
     lag: f64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Stall {
+    /// What was left of the stall's length at the time `as_of`.
+    length: Duration,
+    as_of: Instant,
 }
 
 impl Margin {
@@ -65,6 +73,7 @@ impl Margin {
             let measurements = self.measurements.lock();
             measurements.decayed_stall(now) + lease.mul_f64(measurements.lag)
         };
+
         let margin = self.configured.max(needed);
         gauge!(LEASE_MARGIN).set(margin.as_secs_f64());
         margin
@@ -80,26 +89,28 @@ impl Margin {
     pub fn record_stall(&self, late: Duration, now: Instant) {
         let mut measurements = self.measurements.lock();
         let longest = measurements.decayed_stall(now).max(late);
-        measurements.stall = Some((longest, now));
+        measurements.stall = Some(Stall { length: longest, as_of: now });
         gauge!(STALL).set(longest.as_secs_f64());
     }
 
     /// Updates the clock drift estimate with a reading of the leader's clock.
     pub fn record_reading(&self, reading: ClockReading) {
         let mut measurements = self.measurements.lock();
-        match measurements.first {
-            Some(first) if first.term == reading.term => {
-                let baseline = reading.sent.saturating_duration_since(first.sent);
-                if baseline >= BASELINE_MIN {
-                    measurements.lag = lag(first, reading);
-                    gauge!(CLOCK_LAG).set(measurements.lag);
-                }
-                if baseline >= BASELINE_MAX {
-                    measurements.first = Some(reading);
-                }
-            }
+        let Some(reference) = measurements.reference.filter(|reference| reference.term == reading.term)
+        else {
             // This is the first reading of a term. The leader may have changed, so start a new measurement.
-            _ => (measurements.first, measurements.lag) = (Some(reading), 0.0),
+            measurements.reference = Some(reading);
+            measurements.lag = 0.0;
+            return;
+        };
+
+        let compared_for = reading.sent.saturating_duration_since(reference.sent);
+        if compared_for >= MIN_COMPARISON {
+            measurements.lag = lag(reference, reading);
+            gauge!(CLOCK_LAG).set(measurements.lag);
+        }
+        if compared_for >= MAX_COMPARISON {
+            measurements.reference = Some(reading);
         }
     }
 
@@ -107,15 +118,17 @@ impl Margin {
     /// compared with later ones.
     pub fn restart_comparison(&self) {
         let mut measurements = self.measurements.lock();
-        (measurements.first, measurements.lag) = (None, 0.0);
+        measurements.reference = None;
+        measurements.lag = 0.0;
     }
 }
 
 impl Measurements {
     /// Returns the longest recent stall, with exponential decay applied.
     fn decayed_stall(&self, now: Instant) -> Duration {
-        let Some((stall, at)) = self.stall else { return Duration::ZERO };
-        stall.mul_f64(0.5f64.powf(now.saturating_duration_since(at).as_secs_f64() / HALF_LIFE.as_secs_f64()))
+        let Some(Stall { length, as_of }) = self.stall else { return Duration::ZERO };
+        let half_lives = now.saturating_duration_since(as_of).as_secs_f64() / HALF_LIFE.as_secs_f64();
+        length.mul_f64(0.5f64.powf(half_lives))
     }
 }
 
@@ -137,7 +150,9 @@ pub(super) async fn measure_stalls(
         if stop.run_until_cancelled(tokio::time::sleep(PROBE_SLEEP)).await.is_none() {
             return Ok(());
         }
+
         let now = Instant::now();
-        margin.record_stall(now.duration_since(began).saturating_sub(PROBE_SLEEP), now);
+        let late = now.duration_since(began).saturating_sub(PROBE_SLEEP);
+        margin.record_stall(late, now);
     }
 }

@@ -8,22 +8,36 @@ use state_machine::AttemptReport;
 pub(super) enum SupervisorMessage {
     Start(AttemptId, Fence),
     Cancel(AttemptId, Fence),
+    /// Turns a delivery into runs.
     Expand(DeliveryId, Fence),
     /// Removes an ended attempt's leftover containers and files.
     Clean(Survivor),
-    /// Lists what an earlier supervisor left behind: unreported results with their slots, and attempts that
-    /// still exist in the executor.
-    Recovered {
-        ends: Vec<(Option<u16>, AttemptReport)>,
-        survivors: Vec<Survivor>,
-    },
+    /// The search for what an earlier supervisor left behind has ended.
+    Recovered(Leftovers),
+    /// The work that `Expand` has started is over.
     Expanded(DeliveryId),
     /// Nothing of the attempt runs any more, but it is not cleaned up yet.
     Stopped(AttemptId),
     /// The attempt is cleaned up, and only waits for its output to be replicated.
     Cleaned(AttemptId),
     /// The lease was renewed or has expired.
-    Lease,
+    LeaseChanged,
+}
+
+/// What an earlier runner supervisor, or an earlier process, has left behind.
+#[derive(Debug)]
+pub(super) struct Leftovers {
+    pub(super) results: Vec<StoredResult>,
+    /// The attempts that still exist in the executor.
+    pub(super) survivors: Vec<Survivor>,
+}
+
+/// A result that is on disk, and may not be reported yet.
+#[derive(Debug)]
+pub(super) struct StoredResult {
+    pub(super) report: AttemptReport,
+    /// The slot that the remains of its attempt still occupy.
+    pub(super) slot: Option<u16>,
 }
 
 #[derive(Debug)]

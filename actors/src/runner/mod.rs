@@ -1,5 +1,11 @@
-//! Runs this node's attempts: slots, runners, adoption after a restart, results, the node's lease, and
-//! expansions.
+//! Runs the attempts that the leader has placed on this node.
+//!
+//! [`Runners`] is the handle that takes the leader's requests. The [`supervisor`] gives each attempt a slot
+//! and an [`attempt_runner`], whose work is in [`execution`]. The supervisor also expands deliveries, and
+//! adopts the attempts that have survived a restart.
+//!
+//! Attempts may run only while the node has a lease, which [`heartbeat`] renews. [`children`] lists the other
+//! tasks.
 
 mod attempt_runner;
 mod contents;
@@ -15,13 +21,11 @@ pub mod reaper;
 mod state_watcher;
 mod supervisor;
 
-use std::sync::Arc;
-
 use ractor::ActorProcessingErr;
+use tokio_util::sync::CancellationToken;
 
 use crate::gateway::Gateway;
 use crate::supervisor::Child;
-use context::RunnerContext;
 use supervisor::RunnerSupervisor;
 
 pub use expansion::delivery::WorkflowSources;
@@ -29,52 +33,53 @@ pub use handle::{RunnerStatus, Runners};
 pub use options::Options;
 
 /// Builds the supervised actors and tasks that run attempts. The heartbeat task starts before the runners,
-/// because they need its lease.
+/// because they need its lease. The names appear in metrics.
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowSources) -> Vec<Child> {
-    let heartbeat_arguments = (runners.clone(), gateway.clone());
-    let supervisor_arguments = (runners.clone(), sources.clone());
-    let watched_runners = runners.clone();
-    let work = Arc::clone(&runners.context.work);
-    let reaped_runners = runners.clone();
-    let margin = runners.context.margin.clone();
-    let preparing = Arc::clone(&work);
+    let gateway = gateway.clone();
     vec![
-        Child::task("stalls", move |stop| Box::pin(margin::measure_stalls(margin.clone(), stop))),
-        Child::task("heed", move |stop| Box::pin(state_watcher::run(watched_runners.clone(), stop))),
-        Child::task("heart", move |stop| {
-            Box::pin(heartbeat::run(heartbeat_arguments.0.clone(), heartbeat_arguments.1.clone(), stop))
+        task(runners, "stalls", |runners, stop| margin::measure_stalls(runners.context.margin, stop)),
+        task(runners, "heed", state_watcher::run),
+        task(runners, "heart", move |runners, stop| heartbeat::run(runners, gateway.clone(), stop)),
+        runner_supervisor(runners.clone(), sources.clone()),
+        task(runners, "reaper", reaper::run),
+        task(runners, "disk space", |runners, stop| async move {
+            runners.context.work.free_space(stop).await;
+            Ok(())
         }),
-        Child::with_mailbox("runners", move |backlog| {
-            let (runners, sources) = supervisor_arguments.clone();
-            (RunnerSupervisor, supervisor::Arguments { runners, sources, backlog })
+        task(runners, "preparation", |runners, stop| async move {
+            runners.context.work.prepare_for_jobs(stop).await;
+            Ok(())
         }),
-        Child::task("reaper", move |stop| Box::pin(reaper::run(reaped_runners.clone(), stop))),
-        Child::task("disk space", move |stop| {
-            let work = Arc::clone(&work);
-            Box::pin(async move {
-                work.free_space(stop).await;
-                Ok(())
-            })
-        }),
-        Child::task("preparation", move |stop| {
-            let work = Arc::clone(&preparing);
-            Box::pin(async move {
-                work.prepare_for_jobs(stop).await;
-                Ok(())
-            })
-        }),
-        announcer(runners, "traits", properties::announce),
-        announcer(runners, "contents", contents::announce),
+        task(runners, "traits", |runners, stop| until_stopped(stop, properties::announce(runners.context))),
+        task(runners, "contents", |runners, stop| until_stopped(stop, contents::announce(runners.context))),
     ]
 }
 
-fn announcer<F>(runners: &Runners, name: &'static str, announce: fn(RunnerContext) -> F) -> Child
+fn runner_supervisor(runners: Runners, sources: WorkflowSources) -> Child {
+    Child::with_mailbox("runners", move |backlog| {
+        (
+            RunnerSupervisor,
+            supervisor::Arguments { runners: runners.clone(), sources: sources.clone(), backlog },
+        )
+    })
+}
+
+/// Builds a child that calls `run` on each of its starts.
+fn task<F>(
+    runners: &Runners,
+    name: &'static str,
+    run: impl Fn(Runners, CancellationToken) -> F + Send + Sync + 'static,
+) -> Child
 where
     F: Future<Output = Result<(), ActorProcessingErr>> + Send + 'static,
 {
-    let context = runners.context.clone();
-    Child::task(name, move |stop| {
-        let announcing = announce(context.clone());
-        Box::pin(async move { stop.run_until_cancelled(announcing).await.unwrap_or(Ok(())) })
-    })
+    let runners = runners.clone();
+    Child::task(name, move |stop| Box::pin(run(runners.clone(), stop)))
+}
+
+async fn until_stopped(
+    stop: CancellationToken,
+    work: impl Future<Output = Result<(), ActorProcessingErr>>,
+) -> Result<(), ActorProcessingErr> {
+    stop.run_until_cancelled(work).await.unwrap_or(Ok(()))
 }

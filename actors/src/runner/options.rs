@@ -16,6 +16,7 @@ pub struct Options {
     pub facts: NodeRegistration,
     /// The node's pool, attributes, taints, disk space and devices. Announced after registration.
     pub traits: Arc<NodeProperties>,
+    /// Says why the node cannot take jobs at the moment.
     pub fitness: Fitness,
     /// The keys that this node announces. Empty on a worker.
     pub vault: Vault,
@@ -26,7 +27,8 @@ pub struct Options {
     /// How long attempts may run after registration before the first heartbeat is answered. At most the lease
     /// that the leader grants (`queue::Options::lease`).
     pub first_lease: Duration,
-    /// How long after the last lease began attempts go on if their jobs are safe to run twice.
+    /// How long the attempts of jobs that are safe to run twice may go on, counted from the start of the last
+    /// lease.
     pub safe_job_time: Duration,
     /// Minimum safety margin: this node treats its lease as expired this much earlier than the leader does.
     pub margin: Duration,

@@ -15,15 +15,11 @@ pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(),
     let mut applied = runners.context.replica.applied();
     loop {
         runners.sync_with_state();
-        let next = async {
-            applied.changed().await?;
-            tokio::time::sleep(MIN_INTERVAL).await;
-            Ok(())
-        };
-        match stop.run_until_cancelled(next).await {
-            None => return Ok(()),
-            Some(Ok(())) => {}
-            Some(Err(closed)) => return Err(closed),
+
+        let Some(changed) = stop.run_until_cancelled(applied.changed()).await else { return Ok(()) };
+        changed?;
+        if stop.run_until_cancelled(tokio::time::sleep(MIN_INTERVAL)).await.is_none() {
+            return Ok(());
         }
     }
 }

@@ -1,4 +1,8 @@
-//! Starts a runner for each attempt on this node, and adopts or cleans up attempts from before a restart.
+//! The actor that gives each attempt on this node a slot and a [`Runner`]. Operators know it as `runners`.
+//!
+//! After each start, it first recovers: it reports stored results, adopts the attempts that still run, and
+//! cleans up the others. Only then does it take requests. It also kills the attempts when the node's lease
+//! expires, and runs expansions.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,7 +14,6 @@ use expansion::delivery::WorkflowSources;
 use faults::Point;
 use metrics::{counter, gauge};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
-use state_machine::AttemptReport;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -18,11 +21,12 @@ use super::attempt_runner::{self, Duty, Runner};
 use super::context::{ActiveRunner, RunnerContext, current_job_state};
 use super::execution;
 use super::handle::Runners;
-use super::messages::SupervisorMessage;
+use super::messages::{Leftovers, StoredResult, SupervisorMessage};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
 
-/// Beyond this, an attempt keeps its slot until it is cleaned up. So a node whose engine hangs soon takes no more jobs.
+/// An attempt that has stopped gives up its slot before its cleanup, unless this many cleanups for each slot
+/// are unfinished. So a node whose engine hangs soon takes no more jobs.
 const MAX_CLEANUPS_PER_SLOT: usize = 4;
 
 /// Starts one [`Runner`] for each attempt of this node.
@@ -38,7 +42,9 @@ pub(super) struct State {
     runners: Runners,
     sources: WorkflowSources,
     tasks: Tasks<SupervisorMessage>,
+    /// The attempt of each runner.
     attempts: HashMap<ActorId, AttemptId>,
+    /// The deliveries that this node is expanding.
     expanding: BTreeSet<DeliveryId>,
     /// Attempts that wait for a slot that is still being cleaned up.
     waiting: BTreeMap<AttemptId, Fence>,
@@ -59,6 +65,7 @@ impl Actor for RunnerSupervisor {
         runners.forget_runners();
         let address = Address::new(myself, backlog);
         runners.context.supervisor.register(address.clone());
+
         let mut state = State {
             tasks: Tasks::new("runners", address),
             attempts: HashMap::new(),
@@ -68,6 +75,7 @@ impl Actor for RunnerSupervisor {
             runners,
             sources,
         };
+
         state.tasks.spawn(recover(state.runners.context.clone()));
         Ok(state)
     }
@@ -79,11 +87,13 @@ impl Actor for RunnerSupervisor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let message = mail.open();
+
         // Ignore requests until recovery is done, because they could end an attempt whose container is still
         // to be adopted. The leader and the reaper repeat their requests.
-        if !state.is_recovered && !matches!(message, SupervisorMessage::Recovered { .. }) {
+        if !state.is_recovered && !matches!(message, SupervisorMessage::Recovered(_)) {
             return Ok(());
         }
+
         match message {
             SupervisorMessage::Start(attempt, fence) => state.start(&myself, attempt, fence).await?,
             SupervisorMessage::Cancel(attempt, fence) => state.cancel(&myself, attempt, fence).await?,
@@ -91,15 +101,7 @@ impl Actor for RunnerSupervisor {
             SupervisorMessage::Clean(Survivor { attempt, fence, slot }) => {
                 state.spawn(&myself, attempt, fence, slot, Duty::Clean).await?;
             }
-            SupervisorMessage::Recovered { ends, survivors } => {
-                state.adopt(&myself, ends, survivors).await?;
-                // The replicated state may have changed during the adoption.
-                state.runners.sync_with_state();
-                state.is_recovered = true;
-                state.runners.ready.send_replace(true);
-                // If the lease expired during recovery, this kills the adopted attempts.
-                state.watch_lease();
-            }
+            SupervisorMessage::Recovered(leftovers) => state.finish_recovery(&myself, leftovers).await?,
             SupervisorMessage::Expanded(delivery) => {
                 state.expanding.remove(&delivery);
             }
@@ -108,14 +110,15 @@ impl Actor for RunnerSupervisor {
                 state.start_waiting(&myself).await?;
             }
             SupervisorMessage::Cleaned(attempt) => {
-                state.runners.context.active_runners().entry(attempt).and_modify(|held| held.slot = None);
+                state.free_slot(attempt);
                 state.start_waiting(&myself).await?;
             }
-            SupervisorMessage::Lease => {
+            SupervisorMessage::LeaseChanged => {
                 state.kill_if_lease_expired();
                 state.watch_lease();
             }
         }
+
         state.update_gauges();
         Ok(())
     }
@@ -167,60 +170,88 @@ impl Actor for RunnerSupervisor {
 /// Finds what an earlier supervisor left behind: results to report, and containers to adopt or remove.
 async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
     let root = context.options.attempts.clone();
-    let (ends, _) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
-    // The registration is a commit, which may need the space that ended attempts hold.
+    let (reports, _unreadable) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
+
+    // Wait for the registration. It is a commit, which may need the disk space that ended attempts hold, so
+    // free that meanwhile.
+    let mut registered = context.registered.subscribe();
+    let registration = async { registered.wait_for(|registered| *registered).await.map(drop) };
     let free_space = async {
-        for end in &ends {
-            execution::clean_if_disk_is_low(&context, end).await;
+        for report in &reports {
+            execution::clean_if_disk_is_low(&context, report).await;
         }
         std::future::pending().await
     };
-    let mut registered = context.registered.subscribe();
     tokio::select! {
         biased;
-        done = async { registered.wait_for(|registered| *registered).await.map(drop) } => done?,
+        done = registration => done?,
         () = free_space => {}
     }
-    let mut survivors = loop {
-        let listed = context.work.survivors().await;
-        context.tasks().record_for(Task::Registration, "attempts from before the start", &listed);
-        if let Ok(survivors) = listed {
-            break survivors;
-        }
-        tokio::time::sleep(context.options.heartbeat).await;
-    };
-    let slot_of = |end: &AttemptReport| {
-        let same = |s: &&Survivor| s.attempt == end.attempt && s.fence == end.fence;
-        survivors.iter().find(same).and_then(|s| s.slot)
-    };
-    let ends = ends.into_iter().map(|end| (slot_of(&end), end)).collect();
+
+    let mut survivors = list_survivors(&context).await;
+    let mut results = Vec::new();
+    for report in reports {
+        let remains = survivors
+            .iter()
+            .find(|survivor| survivor.attempt == report.attempt && survivor.fence == report.fence);
+        results.push(StoredResult { slot: remains.and_then(|survivor| survivor.slot), report });
+    }
+
     // Adopt attempts that already have a slot first. They must keep that slot, because their network belongs
     // to it.
     survivors.sort_by_key(|survivor| survivor.slot.is_none());
-    Ok(SupervisorMessage::Recovered { ends, survivors })
+    Ok(SupervisorMessage::Recovered(Leftovers { results, survivors }))
+}
+
+/// Asks the executor for its attempts, until it answers.
+async fn list_survivors(context: &RunnerContext) -> Vec<Survivor> {
+    loop {
+        let listed = context.work.survivors().await;
+        context.tasks().record_for(Task::Registration, "attempts from before the start", &listed);
+        if let Ok(survivors) = listed {
+            return survivors;
+        }
+        tokio::time::sleep(context.options.heartbeat).await;
+    }
 }
 
 type Myself = ActorRef<Mail<SupervisorMessage>>;
 
 impl State {
-    async fn adopt(
+    async fn finish_recovery(
         &mut self,
         myself: &Myself,
-        ends: Vec<(Option<u16>, AttemptReport)>,
-        survivors: Vec<Survivor>,
+        leftovers: Leftovers,
     ) -> Result<(), ActorProcessingErr> {
-        for (slot, end) in ends {
-            tracing::info!(attempt = %end.attempt, "reporting a result that was stored before the restart");
-            self.spawn(myself, end.attempt, end.fence, slot, Duty::Report(end)).await?;
+        for StoredResult { report, slot } in leftovers.results {
+            tracing::info!(attempt = %report.attempt, "reporting a result that was stored before the restart");
+            self.spawn(myself, report.attempt, report.fence, slot, Duty::ReportStored(report)).await?;
         }
+        self.adopt(myself, leftovers.survivors).await?;
+        // The replicated state may have changed during the adoption.
+        self.runners.sync_with_state();
+
+        self.is_recovered = true;
+        self.runners.ready.send_replace(true);
+        // If the lease expired during recovery, this kills the adopted attempts.
+        self.watch_lease();
+        Ok(())
+    }
+
+    /// Adopts the survivors that still belong on this node, and cleans up the others.
+    async fn adopt(&mut self, myself: &Myself, survivors: Vec<Survivor>) -> Result<(), ActorProcessingErr> {
         let context = self.runners.context.clone();
         let state = context.replica.state();
+
         for Survivor { attempt, fence, slot } in survivors {
+            // A survivor with a stored result has a runner already.
             if context.active_runners().contains_key(&attempt) {
                 continue;
             }
-            let is_mine = current_job_state(&state, context.options.facts.node, attempt, fence).is_some();
-            if is_mine && context.reason_not_to_start(&state, attempt.job).is_none() {
+
+            let is_placed_here =
+                current_job_state(&state, context.options.facts.node, attempt, fence).is_some();
+            if is_placed_here && context.reason_not_to_start(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
                 // Allow any slot number, because the node may have fewer slots than when the attempt started.
                 let slot =
@@ -241,6 +272,8 @@ impl State {
         Ok(())
     }
 
+    /// Handles a request to start an attempt. If the attempt cannot start now, the leader repeats the request
+    /// or revokes the placement.
     async fn start(
         &mut self,
         myself: &Myself,
@@ -251,33 +284,39 @@ impl State {
         if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
+
         let state = context.replica.state();
-        match current_job_state(&state, context.options.facts.node, attempt, fence) {
-            None => tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here"),
-            Some(JobState::Running) => {
-                let lost = AttemptResult::new(Outcome::Lost, "its container is gone from its node");
-                self.spawn(myself, attempt, fence, None, Duty::ReportEnd(lost)).await?;
-            }
-            Some(_) if state.must_stop(attempt.job) => self.cancel(myself, attempt, fence).await?,
-            Some(_) if context.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
-                tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
-            }
-            Some(_) => {
-                if let Some(why) = context.reason_not_to_start(&state, attempt.job) {
-                    // Do nothing, so that the leader revokes the placement. Unlike a lost attempt, that uses
-                    // up no retry.
-                    tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
-                } else if let Some(slot) = self.best_slot(attempt) {
-                    tracing::info!(%attempt, %fence, slot, "starting an attempt");
-                    self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: false })
-                        .await?;
-                } else {
-                    tracing::debug!(%attempt, "waiting for a slot that is being cleaned up");
-                    self.waiting.insert(attempt, fence);
-                }
-            }
+        let Some(job_state) = current_job_state(&state, context.options.facts.node, attempt, fence) else {
+            tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here");
+            return Ok(());
+        };
+
+        // The attempt has started before, but recovery has found nothing to adopt.
+        if job_state == JobState::Running {
+            let lost = AttemptResult::new(Outcome::Lost, "its container is gone from its node");
+            return self.spawn(myself, attempt, fence, None, Duty::EndWithoutRunning(lost)).await;
         }
-        Ok(())
+        if state.must_stop(attempt.job) {
+            return self.cancel(myself, attempt, fence).await;
+        }
+        if context.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) {
+            tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
+            return Ok(());
+        }
+        if let Some(why) = context.reason_not_to_start(&state, attempt.job) {
+            // Do nothing, so that the leader revokes the placement. Unlike a lost attempt, that uses up no
+            // retry.
+            tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
+            return Ok(());
+        }
+
+        let Some(slot) = self.best_slot(attempt) else {
+            tracing::debug!(%attempt, "waiting for a slot that is being cleaned up");
+            self.waiting.insert(attempt, fence);
+            return Ok(());
+        };
+        tracing::info!(%attempt, %fence, slot, "starting an attempt");
+        self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: false }).await
     }
 
     /// Spawns a runner unless the attempt already has one. `slot` is None if the attempt neither runs nor has
@@ -294,11 +333,13 @@ impl State {
         if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
+
         let paused = context.replica.state().paused_runs.contains(&attempt.job.run);
         let is_safe = context.replica.state().is_safe_to_run_twice(attempt.job);
         let deadline = if is_safe { &context.safe_job_deadline } else { &context.deadline };
         let kill = CancellationToken::new();
         let backlog = Backlog::default();
+
         let arguments = attempt_runner::Arguments {
             context: context.clone(),
             attempt,
@@ -311,29 +352,29 @@ impl State {
         };
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
-        let runner = Address::new(runner, backlog);
-        let since = clock::now();
-        let held = ActiveRunner {
+
+        let active = ActiveRunner {
             fence,
             slot,
-            since,
-            runner,
+            since: clock::now(),
+            runner: Address::new(runner, backlog),
             paused,
             cancelled: false,
             is_safe,
             kill,
             ended_at: None,
         };
-        context.active_runners().insert(attempt, held);
+        context.active_runners().insert(attempt, active);
         Ok(())
     }
 
     fn first_unused_slot(&self, slots: impl IntoIterator<Item = u16>) -> Option<u16> {
         let busy: BTreeSet<u16> =
-            self.runners.context.active_runners().values().filter_map(|held| held.slot).collect();
+            self.runners.context.active_runners().values().filter_map(|runner| runner.slot).collect();
         slots.into_iter().find(|slot| !busy.contains(slot))
     }
 
+    /// Returns a free slot. Prefers one in which something is already prepared for the job.
     fn best_slot(&self, attempt: AttemptId) -> Option<u16> {
         let context = &self.runners.context;
         let all = 0..context.options.facts.capacity.slots;
@@ -341,13 +382,19 @@ impl State {
         self.first_unused_slot(prepared.chain(all.clone()))
     }
 
-    /// Frees the slot before the cleanup, unless too many attempts wait for theirs.
+    fn free_slot(&self, attempt: AttemptId) {
+        self.runners.context.active_runners().entry(attempt).and_modify(|runner| runner.slot = None);
+    }
+
+    /// Frees an attempt's slot before its cleanup, unless too many cleanups are unfinished.
     fn free_slot_early(&self, attempt: AttemptId) {
         let context = &self.runners.context;
+        let max_cleanups = MAX_CLEANUPS_PER_SLOT * usize::from(context.options.facts.capacity.slots);
+
         let mut runners = context.active_runners();
-        let without_slot = runners.values().filter(|held| held.slot.is_none()).count();
-        if without_slot < MAX_CLEANUPS_PER_SLOT * usize::from(context.options.facts.capacity.slots) {
-            runners.entry(attempt).and_modify(|held| held.slot = None);
+        let cleanups = runners.values().filter(|runner| runner.slot.is_none()).count();
+        if cleanups < max_cleanups {
+            runners.entry(attempt).and_modify(|runner| runner.slot = None);
         }
     }
 
@@ -357,27 +404,29 @@ impl State {
         attempt: AttemptId,
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
-        let context = self.runners.context.clone();
-        let state = current_job_state(&context.replica.state(), context.options.facts.node, attempt, fence);
-        {
-            let mut held = context.active_runners();
-            if let Some(held) = held.get_mut(&attempt) {
+        let context = &self.runners.context;
+        let node = context.options.facts.node;
+        let is_placed_here = current_job_state(&context.replica.state(), node, attempt, fence).is_some();
+
+        if let Some(runner) = context.active_runners().get_mut(&attempt) {
+            if is_placed_here {
+                runner.cancel();
+            } else {
                 // An attempt that is no longer placed on this node gets no grace period.
-                if state.is_some() {
-                    held.cancel()
-                } else {
-                    held.kill.cancel()
-                }
-                return Ok(());
+                runner.kill.cancel();
             }
+            return Ok(());
         }
-        if state.is_some() {
+
+        // The attempt has no runner yet. It needs one only to report its end.
+        if is_placed_here {
             let cancelled = AttemptResult::new(Outcome::Cancelled, "cancelled before it began");
-            self.spawn(myself, attempt, fence, None, Duty::ReportEnd(cancelled)).await?;
+            self.spawn(myself, attempt, fence, None, Duty::EndWithoutRunning(cancelled)).await?;
         }
         Ok(())
     }
 
+    /// Spawns the expansion of a delivery, unless it is under way.
     fn expand(&mut self, delivery: DeliveryId, fence: Fence) {
         if self.expanding.insert(delivery) {
             let context = self.runners.context.clone();
@@ -389,45 +438,52 @@ impl State {
         }
     }
 
+    /// Spawns a task that reports when the lease is renewed, or when the next deadline passes.
     fn watch_lease(&mut self) {
         let mut deadline = self.runners.context.deadline.subscribe();
         // Whoever moves `safe_job_deadline` changes `deadline` afterwards, which wakes this task.
         let safe_job_deadline = self.runners.context.safe_job_deadline.subscribe();
+
         self.tasks.spawn(async move {
-            let limit = deadline.borrow_and_update().or(*safe_job_deadline.borrow());
-            let run_out = async {
-                match limit {
-                    Some(limit) => tokio::time::sleep_until(limit).await,
+            // Once the lease has expired, only the deadline for safe jobs is left.
+            let next_deadline = deadline.borrow_and_update().or(*safe_job_deadline.borrow());
+            let expiry = async {
+                match next_deadline {
+                    Some(at) => tokio::time::sleep_until(at).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
                 never = faults::poll_faults_at(Point::Runners) => match never {},
                 changed = deadline.changed() => changed?,
-                () = run_out => {}
+                () = expiry => {}
             }
-            Ok(SupervisorMessage::Lease)
+            Ok(SupervisorMessage::LeaseChanged)
         });
     }
 
-    /// Kills the attempts whose deadline has passed. Unless a job is safe to run twice, its attempt must be gone
-    /// before it may run elsewhere.
+    /// Kills the attempts whose deadline has passed. Unless a job is safe to run twice, its attempt must be
+    /// gone before it may run elsewhere.
     fn kill_if_lease_expired(&self) {
         // Check the deadlines again, because the lease may have been renewed since the timer fired.
         let now = Instant::now();
-        let expired =
+        let clear_if_expired =
             |deadline: &mut Option<Instant>| deadline.take_if(|deadline| *deadline <= now).is_some();
         let context = &self.runners.context;
-        let has_lease_expired = context.deadline.send_if_modified(expired);
-        let is_safe_time_over = context.safe_job_deadline.send_if_modified(expired);
+        let has_lease_expired = context.deadline.send_if_modified(clear_if_expired);
+        let is_safe_time_over = context.safe_job_deadline.send_if_modified(clear_if_expired);
         if !has_lease_expired && !is_safe_time_over {
             return;
         }
-        let held = context.active_runners();
-        let running = held.values().filter(|held| !held.kill.is_cancelled());
+
+        let runners = context.active_runners();
+        let alive = runners.values().filter(|runner| !runner.kill.is_cancelled());
         let (going_on, ending): (Vec<_>, Vec<_>) =
-            running.partition(|held| held.is_safe && !is_safe_time_over);
-        ending.iter().for_each(|held| held.kill.cancel());
+            alive.partition(|runner| runner.is_safe && !is_safe_time_over);
+        for runner in &ending {
+            runner.kill.cancel();
+        }
+
         if !ending.is_empty() {
             tracing::error!(attempts = ending.len(), "lease expired: killing attempts");
             counter!(SELF_FENCED).increment(1);
@@ -440,16 +496,17 @@ impl State {
         }
     }
 
+    /// Publishes the number of runners, and the metrics of slots.
     fn update_gauges(&self) {
         let context = &self.runners.context;
-        let runners = context.active_runners().len();
-        self.runners.busy.send_replace(runners);
-        let busy = context.active_runners().values().filter(|held| held.slot.is_some()).count();
-        let slots = context.options.facts.capacity.slots;
-        let online = context.deadline.borrow().is_some();
-        let idle = usize::from(slots).saturating_sub(busy);
+        let runner_count = context.active_runners().len();
+        self.runners.runner_count.send_replace(runner_count);
+
+        let busy = context.active_runners().values().filter(|runner| runner.slot.is_some()).count();
+        let free = usize::from(context.options.facts.capacity.slots).saturating_sub(busy);
+        let has_lease = context.deadline.borrow().is_some();
         gauge!(SLOTS, "state" => "busy").set(busy as f64);
-        gauge!(SLOTS, "state" => "idle").set(if online { idle as f64 } else { 0.0 });
-        gauge!(SLOTS, "state" => "offline").set(if online { 0.0 } else { idle as f64 });
+        gauge!(SLOTS, "state" => "idle").set(if has_lease { free as f64 } else { 0.0 });
+        gauge!(SLOTS, "state" => "offline").set(if has_lease { 0.0 } else { free as f64 });
     }
 }

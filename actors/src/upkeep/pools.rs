@@ -1,13 +1,19 @@
-//! Publishes the demand of pools, and has their providers carry out what the [`Scaler`] decides.
+//! Grows and shrinks the elastic pools (docs/operations/pools.md), and publishes the demand of all pools as
+//! metrics.
+//!
+//! The planner's [`Demand`] and [`Scaler`] decide. This task commits each decision to the replicated state,
+//! and only then calls the pool's provider to create or delete the machine. It also asks each provider
+//! regularly for a list of its machines, to find those that only the provider or only the state knows.
+//!
+//! Calls can take minutes, so they run in the background, and each ends with an [`EndedCall`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_state::PoolDemand;
+use cluster_state::{ClusterState, PoolDemand};
 use common::tasks::Task;
 use domain::{MachineState, NodeId, NodeName, PoolSettings, Reply, Timestamp};
-use futures::FutureExt as _;
 use futures::future::join_all;
 use metrics::{counter, gauge};
 use planner::{Demand, Growth, Scaler, machine_name};
@@ -16,7 +22,7 @@ use raft_store::JoinTicket;
 use state_machine::{AddMachines, Command, ForgetMachine, ReportPool, RetireMachine};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, sleep};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::fitness::Obstacle;
@@ -27,265 +33,365 @@ use crate::metrics::{
     POOL_WANTED_NODES, start_pool_at_zero,
 };
 use crate::providers::PoolProvider;
+use crate::wakeups::ticker;
 
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Without pools that follow it, the demand is only a metric.
+const SCALING_INTERVAL: Duration = Duration::from_secs(1);
+/// In a cluster without elastic pools, the demand is only a metric, and is calculated less often.
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two lists of a pool, and before a failed deletion is repeated.
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CALLS_PER_POOL: usize = 16;
 
-enum Finished {
+/// A call of a provider that has ended.
+enum EndedCall {
+    /// The creation has succeeded, failed or been skipped.
     Create(NodeName),
+    /// The machine is deleted, or the pause after a failed deletion is over.
     Delete(NodeName),
     FailedDelete(NodeName),
-    /// With the time at which the provider was asked. None if it has failed.
-    List(Arc<PoolSettings>, Option<(Timestamp, BTreeSet<NodeName>)>),
+    /// The list is None if the call has failed, or this node may no longer lead.
+    List(Arc<PoolSettings>, Option<MachineList>),
+}
+
+/// The machines that a provider has.
+struct MachineList {
+    asked_at: Timestamp,
+    names: BTreeSet<NodeName>,
+}
+
+/// The state of the last request for a pool's list.
+enum Listing {
+    UnderWay,
+    EndedAt(Instant),
 }
 
 struct Pools {
-    queue: LeaderContext,
+    leader: LeaderContext,
     scaler: Scaler,
-    calls: JoinSet<Finished>,
+    calls: JoinSet<EndedCall>,
     /// Machines with a call under way. A deletion must not overtake the creation.
     busy: BTreeSet<NodeName>,
+    /// When this leader's call to create each machine returned.
     created_at: BTreeMap<NodeName, Timestamp>,
-    /// When each pool's last list arrived. None while one is under way.
-    listed_at: BTreeMap<String, Option<Instant>>,
+    /// The key is a pool's name.
+    listings: BTreeMap<String, Listing>,
+    /// Limits the concurrent calls for each pool.
     permits: BTreeMap<String, Arc<Semaphore>>,
     gauges: Gauges,
 }
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let (scaler, calls, busy, created_at, listed_at, permits, gauges) = Default::default();
-    let pools = Pools { queue, scaler, calls, busy, created_at, listed_at, permits, gauges };
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let pools = Pools {
+        leader,
+        scaler: Scaler::default(),
+        calls: JoinSet::new(),
+        busy: BTreeSet::new(),
+        created_at: BTreeMap::new(),
+        listings: BTreeMap::new(),
+        permits: BTreeMap::new(),
+        gauges: Gauges::default(),
+    };
     stop.run_until_cancelled(pools.run()).await.unwrap_or(Ok(()))
 }
 
 impl Pools {
     async fn run(mut self) -> Result<(), ActorProcessingErr> {
-        let mut tick = tokio::time::interval(INTERVAL);
-        let mut last = Instant::now();
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = ticker(SCALING_INTERVAL);
+        let mut last_round = Instant::now();
+
         loop {
             tokio::select! {
-                Some(finished) = self.calls.join_next() => self.finish(finished?).await,
-                now = tick.tick() => if !self.queue.replica.state().pools.is_empty() || now >= last + METRICS_INTERVAL {
-                    last = now;
-                    self.scale().await?;
-                },
+                Some(ended) = self.calls.join_next() => self.handle_ended_call(ended?).await,
+                now = ticker.tick() => {
+                    let has_pools = !self.leader.replica.state().pools.is_empty();
+                    if has_pools || now >= last_round + METRICS_INTERVAL {
+                        last_round = now;
+                        self.scale().await?;
+                    }
+                }
             }
         }
     }
 
+    /// Runs one round: calculates the demand, commits what follows from it, and starts the calls that are
+    /// due.
     async fn scale(&mut self) -> Result<(), ActorProcessingErr> {
-        let state = self.queue.replica.state();
-        let absences = self.queue.leases.with_table(|table, now| table.unavailable_nodes(&state, now));
+        let state = self.leader.replica.state();
+        let absences = self.leader.leases.with_table(|table, now| table.unavailable_nodes(&state, now));
         let now = self.now();
         let (demand, state) =
             tokio::task::spawn_blocking(move || (planner::demand(&state, &absences, now), state)).await?;
         self.gauges.record(&demand);
-        let shrinking = self.scaler.shrink(&state, &demand, now);
-        join_all(shrinking.into_iter().map(|command| shrink(&self.queue, command))).await;
+
+        let removals = self.scaler.shrink(&state, &demand, now);
+        join_all(removals.into_iter().map(|command| shrink(&self.leader, command))).await;
         for growth in demand.growth(&state, now) {
             self.grow(growth).await;
         }
-        let state = self.queue.replica.state();
-        self.created_at.retain(|name, _| state.machines.contains(name));
-        // A time in the future is from a clock that has been corrected since.
-        self.created_at.values_mut().for_each(|at| *at = now.min(*at));
-        for (name, machine) in
-            state.machines.iter().filter(|(_, machine)| machine.state == MachineState::Deleting)
-        {
-            self.delete(&machine.settings, name.clone());
+
+        let updated = self.leader.replica.state();
+        self.created_at.retain(|name, _| updated.machines.contains(name));
+        for created_at in self.created_at.values_mut() {
+            // A time in the future is from a clock that has been corrected since.
+            *created_at = now.min(*created_at);
         }
-        for (name, pool) in state.pools.iter().filter(|(_, pool)| pool.settings.provider.is_some()) {
-            if self
-                .listed_at
-                .get(name)
-                .is_none_or(|at| at.is_some_and(|at| at.elapsed() >= PROVIDER_INTERVAL))
-            {
-                self.list(&pool.settings);
-            }
-        }
+        self.start_due_calls(&updated);
         Ok(())
     }
 
-    /// Only the leader that has recorded a machine knows its token, so no other can create it again.
-    async fn grow(&mut self, Growth { pool, counted, machines }: Growth) {
-        let Some(identity) = &self.queue.options.providers.identity else { return };
-        let state = self.queue.replica.state();
-        let mut peers = Vec::from_iter(state.peers().map(|(_, peer)| peer));
-        let new = Vec::from_iter((0..machines).filter_map(|_| {
-            peers.sort_by_cached_key(|peer| (peer.lost, rand::random::<u32>()));
-            let addrs = peers.iter().map(|peer| peer.cluster_addr.clone());
-            Some((
-                machine_name(&pool, rand::random())?,
-                JoinTicket::new(rand::random(), identity.ca_fingerprint(), addrs).for_workers(),
-            ))
-        }));
-        let machines = new.iter().map(|(name, ticket)| (name.clone(), ticket.hash())).collect();
-        commit(&self.queue, AddMachines { pool, counted, machines }.into()).await;
-        let state = self.queue.replica.state();
-        for (name, ticket) in new {
-            let Some(machine) =
-                state.machines.get(&name).filter(|machine| machine.token_hash == ticket.hash())
-            else {
-                continue;
+    /// Starts the deletions that the state asks for, and the lists that are due.
+    fn start_due_calls(&mut self, state: &ClusterState) {
+        for (name, machine) in state.machines.iter() {
+            if machine.state == MachineState::Deleting {
+                self.start_deletion(&machine.settings, name.clone());
+            }
+        }
+
+        for (name, pool) in state.pools.iter() {
+            let is_due = match self.listings.get(name) {
+                None => true,
+                Some(Listing::UnderWay) => false,
+                Some(Listing::EndedAt(at)) => at.elapsed() >= PROVIDER_INTERVAL,
             };
+            if is_due && pool.settings.provider.is_some() {
+                self.start_listing(&pool.settings);
+            }
+        }
+    }
+
+    /// Records new machines in the state, and starts the calls that create them.
+    ///
+    /// The state gets only the hash of each machine's ticket. So no later leader can create the same machine
+    /// again.
+    async fn grow(&mut self, Growth { pool, counted, machines: count }: Growth) {
+        let Some(identity) = &self.leader.options.providers.identity else { return };
+        let new_machines = names_and_tickets(&self.leader.replica.state(), identity, &pool, count);
+
+        let machines = new_machines.iter().map(|(name, ticket)| (name.clone(), ticket.hash())).collect();
+        commit(&self.leader, AddMachines { pool, counted, machines }.into()).await;
+
+        // Go by the state, because a proposal that has failed may still have been applied.
+        let state = self.leader.replica.state();
+        for (name, ticket) in new_machines {
+            let Some(machine) = state.machines.get(&name) else { continue };
+            if machine.token_hash != ticket.hash() {
+                continue;
+            }
+
             tracing::info!(machine = %name, "creating a machine");
             counter!(POOL_MACHINES_ADDED, "pool" => machine.settings.name().clone()).increment(1);
             self.busy.insert(name.clone());
-            self.call(&machine.settings, |queue, provider| async move {
-                // It may have been retired while this call waited for its turn.
-                let is_wanted = queue
-                    .replica
-                    .state()
-                    .machines
-                    .get(&name)
-                    .is_some_and(|machine| machine.state == MachineState::Starting);
-                if is_wanted && let Err(error) = provider.create(&name, &ticket.to_string()).await {
-                    count_failure(&provider);
-                    let failure = Some(error.to_string());
-                    commit(&queue, RetireMachine { name: name.clone(), failure }.into()).await;
-                }
-                Finished::Create(name)
+            self.start_call(&machine.settings, |leader, provider| {
+                create_machine(leader, provider, name, ticket)
             });
         }
     }
 
-    fn delete(&mut self, pool: &Arc<PoolSettings>, name: NodeName) {
+    /// Does nothing while the machine has a call under way.
+    fn start_deletion(&mut self, pool: &Arc<PoolSettings>, name: NodeName) {
         if !self.busy.insert(name.clone()) {
             return;
         }
+
         tracing::info!(machine = %name, "deleting a machine");
-        self.call(pool, |queue, provider| async move {
-            match provider.delete(&name).await {
-                Ok(()) => _ = commit(&queue, ForgetMachine { name: name.clone() }.into()).await,
-                Err(why) => {
-                    count_failure(&provider);
-                    commit(
-                        &queue,
-                        ReportPool { pool: provider.pool.name().clone(), why: format!("{name}: {why}") }
-                            .into(),
-                    )
-                    .await;
-                    return Finished::FailedDelete(name);
-                }
-            }
-            Finished::Delete(name)
-        });
+        self.start_call(pool, |leader, provider| delete_machine(leader, provider, name));
     }
 
-    fn list(&mut self, pool: &Arc<PoolSettings>) {
-        self.listed_at.insert(pool.name().clone(), None);
-        let asked = self.now();
-        self.call(pool, move |queue, provider| async move {
-            let listed = match provider.list().await {
-                // A deposed leader would take its successor's machines for strays.
-                Ok(names) => queue.replica.confirm().await.is_ok().then_some((asked, names)),
-                Err(error) => {
-                    count_failure(&provider);
-                    let why = error.to_string();
-                    commit(&queue, ReportPool { pool: provider.pool.name().clone(), why }.into()).await;
-                    None
-                }
-            };
-            Finished::List(provider.pool, listed)
-        });
+    fn start_listing(&mut self, pool: &Arc<PoolSettings>) {
+        self.listings.insert(pool.name().clone(), Listing::UnderWay);
+        let asked_at = self.now();
+        self.start_call(pool, |leader, provider| list_machines(leader, provider, asked_at));
     }
 
-    async fn finish(&mut self, finished: Finished) {
-        match finished {
-            Finished::Create(name) => {
-                self.busy.remove(&name);
-                self.created_at.insert(name, self.now());
-            }
-            Finished::Delete(name) => drop(self.busy.remove(&name)),
-            Finished::FailedDelete(name) => {
-                drop(self.calls.spawn(sleep(PROVIDER_INTERVAL).map(|()| Finished::Delete(name))))
-            }
-            Finished::List(pool, listed) => {
-                self.listed_at.insert(pool.name().clone(), Some(Instant::now()));
-                let (Some((asked, names)), state) = (listed, self.queue.replica.state()) else { return };
-                planner::stray_machines(&state, pool.name(), &names)
-                    .into_iter()
-                    .for_each(|name| self.delete(&pool, name));
-                let created_at = |name: &NodeName| {
-                    if self.busy.contains(name) { Some(asked) } else { self.created_at.get(name).copied() }
-                };
-                let unlisted = planner::unlisted_machines(&state, pool.name(), &names, asked, created_at);
-                join_all(unlisted.into_iter().map(|retire| commit(&self.queue, retire.into()))).await;
-            }
-        }
-    }
-
-    fn call<F: Future<Output = Finished> + Send + 'static>(
+    /// Spawns a call of a pool's provider. It begins once the pool has room for another call.
+    fn start_call<F: Future<Output = EndedCall> + Send + 'static>(
         &mut self,
         pool: &Arc<PoolSettings>,
-        call: impl FnOnce(LeaderContext, PoolProvider) -> F,
+        make_call: impl FnOnce(LeaderContext, PoolProvider) -> F,
     ) {
-        let providers = self.queue.options.providers.clone();
-        let cluster = self.queue.replica.state().cluster;
-        let call = call(self.queue.clone(), PoolProvider { providers, cluster, pool: Arc::clone(pool) });
-        let permits = Arc::clone(
-            self.permits
-                .entry(pool.name().clone())
-                .or_insert_with(|| Semaphore::new(MAX_CALLS_PER_POOL).into()),
-        );
+        let provider = PoolProvider {
+            providers: self.leader.options.providers.clone(),
+            cluster: self.leader.replica.state().cluster,
+            pool: Arc::clone(pool),
+        };
+        let call = make_call(self.leader.clone(), provider);
+
+        let entry = self.permits.entry(pool.name().clone());
+        let permits = Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(MAX_CALLS_PER_POOL))));
         self.calls.spawn(async move {
             let _permit = permits.acquire().await;
             call.await
         });
     }
 
-    fn now(&self) -> Timestamp {
-        clock::now().max(self.queue.replica.state().now)
+    async fn handle_ended_call(&mut self, ended: EndedCall) {
+        match ended {
+            EndedCall::Create(name) => {
+                self.busy.remove(&name);
+                self.created_at.insert(name, self.now());
+            }
+            EndedCall::Delete(name) => {
+                self.busy.remove(&name);
+            }
+            EndedCall::FailedDelete(name) => {
+                // The machine stays busy for a pause. After that, a round starts its deletion again.
+                let pause = sleep(PROVIDER_INTERVAL);
+                self.calls.spawn(async move {
+                    pause.await;
+                    EndedCall::Delete(name)
+                });
+            }
+            EndedCall::List(pool, list) => {
+                self.listings.insert(pool.name().clone(), Listing::EndedAt(Instant::now()));
+                if let Some(list) = list {
+                    self.reconcile(&pool, list).await;
+                }
+            }
+        }
     }
+
+    /// Deletes the machines that only the provider has, and retires those that only the state has.
+    async fn reconcile(&mut self, pool: &Arc<PoolSettings>, MachineList { asked_at, names }: MachineList) {
+        let state = self.leader.replica.state();
+        for stray in planner::stray_machines(&state, pool.name(), &names) {
+            self.start_deletion(pool, stray);
+        }
+
+        // A machine whose creation is still under way counts as too new for this list.
+        let created_at = |name: &NodeName| {
+            if self.busy.contains(name) { Some(asked_at) } else { self.created_at.get(name).copied() }
+        };
+        let retirements = planner::unlisted_machines(&state, pool.name(), &names, asked_at, created_at);
+        join_all(retirements.into_iter().map(|retire| commit(&self.leader, retire.into()))).await;
+    }
+
+    fn now(&self) -> Timestamp {
+        clock::now().max(self.leader.replica.state().now)
+    }
+}
+
+/// Makes up the names of new machines, and the tickets with which they join the cluster.
+fn names_and_tickets(
+    state: &ClusterState,
+    identity: &transport::Identity,
+    pool: &str,
+    count: u32,
+) -> Vec<(NodeName, JoinTicket)> {
+    let mut peers = Vec::from_iter(state.peers().map(|(_, peer)| peer));
+    let mut machines = Vec::new();
+    for _ in 0..count {
+        let Some(name) = machine_name(pool, rand::random()) else { continue };
+
+        // Each ticket lists the peers in a random order, with the lost ones last.
+        peers.sort_by_cached_key(|peer| (peer.lost, rand::random::<u32>()));
+        let addrs = peers.iter().map(|peer| peer.cluster_addr.clone());
+        let ticket = JoinTicket::new(rand::random(), identity.ca_fingerprint(), addrs).for_workers();
+        machines.push((name, ticket));
+    }
+    machines
+}
+
+async fn create_machine(
+    leader: LeaderContext,
+    provider: PoolProvider,
+    name: NodeName,
+    ticket: JoinTicket,
+) -> EndedCall {
+    // The machine may have been retired while this call waited for its turn.
+    let machine_state = leader.replica.state().machines.get(&name).map(|machine| machine.state);
+    if machine_state != Some(MachineState::Starting) {
+        return EndedCall::Create(name);
+    }
+
+    if let Err(error) = provider.create(&name, &ticket.to_string()).await {
+        count_failure(&provider);
+        let retire = RetireMachine { name: name.clone(), failure: Some(error.to_string()) };
+        commit(&leader, retire.into()).await;
+    }
+    EndedCall::Create(name)
+}
+
+async fn delete_machine(leader: LeaderContext, provider: PoolProvider, name: NodeName) -> EndedCall {
+    match provider.delete(&name).await {
+        Ok(()) => {
+            commit(&leader, ForgetMachine { name: name.clone() }.into()).await;
+            EndedCall::Delete(name)
+        }
+        Err(error) => {
+            report_failure(&leader, &provider, format!("{name}: {error}")).await;
+            EndedCall::FailedDelete(name)
+        }
+    }
+}
+
+async fn list_machines(leader: LeaderContext, provider: PoolProvider, asked_at: Timestamp) -> EndedCall {
+    let list = match provider.list().await {
+        Ok(names) => {
+            // A deposed leader would take its successor's machines for strays.
+            let still_leads = leader.replica.confirm().await.is_ok();
+            still_leads.then_some(MachineList { asked_at, names })
+        }
+        Err(error) => {
+            report_failure(&leader, &provider, error.to_string()).await;
+            None
+        }
+    };
+    EndedCall::List(provider.pool, list)
+}
+
+/// Counts a failed call, and records it in the pool's state.
+async fn report_failure(leader: &LeaderContext, provider: &PoolProvider, why: String) {
+    count_failure(provider);
+    commit(leader, ReportPool { pool: provider.pool.name().clone(), why }.into()).await;
 }
 
 fn count_failure(provider: &PoolProvider) {
     counter!(POOL_PROVIDER_FAILURES, "pool" => provider.pool.name().clone()).increment(1);
 }
 
-/// Commits one of the scaler's commands.
-async fn shrink(queue: &LeaderContext, mut command: Command) {
-    let state = queue.replica.state();
-    let mut unused_in = None;
+/// Commits one of the scaler's commands. If it retires a machine, adds why the machine has failed, and counts
+/// a machine that was never used.
+async fn shrink(leader: &LeaderContext, mut command: Command) {
+    let state = leader.replica.state();
+    let mut pool_of_unused_machine = None;
+
     if let Command::RetireMachine(RetireMachine { name, failure }) = &mut command
         && let Some(machine) = state.machines.get(name)
     {
-        if let (MachineState::Joined(worker), Some(failure)) = (machine.state, failure)
-            && let Some(obstacle) = obstacle_of(queue, worker).await
+        // The machine's own log is about to be deleted with it, so keep what its worker has reported.
+        if let Some(failure) = failure
+            && let MachineState::Joined(worker) = machine.state
+            && let Some(obstacle) = obstacle_of(leader, worker).await
         {
-            // The machine's own log is about to be deleted with it.
             *failure = format!("{failure}: {obstacle}");
         }
-        let is_busy =
+
+        let has_jobs =
             matches!(machine.state, MachineState::Joined(id) if state.held_jobs(id).next().is_some());
-        unused_in = (!is_busy && !state.has_worked(machine)).then(|| machine.settings.name().clone());
+        if !has_jobs && !state.has_worked(machine) {
+            pool_of_unused_machine = Some(machine.settings.name().clone());
+        }
     }
-    if commit(queue, command).await
-        && let Some(pool) = unused_in
-    {
+
+    let is_applied = commit(leader, command).await;
+    if is_applied && let Some(pool) = pool_of_unused_machine {
         counter!(POOL_MACHINES_UNUSED, "pool" => pool).increment(1);
     }
 }
 
 /// Asks a worker's peer why the worker cannot work. None if it can, or the peer does not answer.
-async fn obstacle_of(queue: &LeaderContext, worker: NodeId) -> Option<Obstacle> {
-    let peer = queue.replica.state().peer_of(worker)?;
-    let Ok(Answer::Checkup(checkup)) = queue.gateway.call(peer, Request::Checkup).await else { return None };
-    checkup
-        .workers
-        .obstacles
-        .into_iter()
-        .find(|(id, obstacle)| *id == worker && obstacle.makes_unfit())
-        .map(|(_, obstacle)| obstacle)
+async fn obstacle_of(leader: &LeaderContext, worker: NodeId) -> Option<Obstacle> {
+    let peer = leader.replica.state().peer_of(worker)?;
+    let Ok(Answer::Checkup(checkup)) = leader.gateway.call(peer, Request::Checkup).await else { return None };
+
+    let mut obstacles = checkup.workers.obstacles.into_iter();
+    let (_, obstacle) = obstacles.find(|(id, obstacle)| *id == worker && obstacle.makes_unfit())?;
+    Some(obstacle)
 }
 
-/// Returns whether the command is known to be applied. A later round decides again whatever fails.
-async fn commit(queue: &LeaderContext, command: Command) -> bool {
+/// Proposes a command, and logs any failure that it reports. Returns whether the command is known to be
+/// applied. If it is not, a later round decides again.
+async fn commit(leader: &LeaderContext, command: Command) -> bool {
     match &command {
         Command::RetireMachine(RetireMachine { name, failure: Some(why) }) => {
             tracing::warn!(machine = %name, why, "a machine has failed")
@@ -293,7 +399,8 @@ async fn commit(queue: &LeaderContext, command: Command) -> bool {
         Command::ReportPool(ReportPool { pool, why }) => tracing::warn!(pool, why, "a provider has failed"),
         _ => {}
     }
-    match queue.propose(Task::Pools, command).await {
+
+    match leader.propose(Task::Pools, command).await {
         Ok(Reply::Done) => true,
         answer => {
             tracing::debug!(?answer, "cannot change a pool now");
@@ -311,13 +418,10 @@ impl Gauges {
         self.0.extend(demand.pools.keys().cloned());
         for pool in &self.0 {
             start_pool_at_zero(pool);
-            let PoolDemand { nodes, unmet_jobs, wanted, .. } =
-                demand.pools.get(pool).copied().unwrap_or_default();
-            for (name, value) in
-                [(POOL_NODES, nodes), (POOL_UNMET_JOBS, unmet_jobs), (POOL_WANTED_NODES, wanted)]
-            {
-                gauge!(name, "pool" => pool.clone()).set(value);
-            }
+            let pool_demand: PoolDemand = demand.pools.get(pool).copied().unwrap_or_default();
+            gauge!(POOL_NODES, "pool" => pool.clone()).set(pool_demand.nodes);
+            gauge!(POOL_UNMET_JOBS, "pool" => pool.clone()).set(pool_demand.unmet_jobs);
+            gauge!(POOL_WANTED_NODES, "pool" => pool.clone()).set(pool_demand.wanted);
         }
     }
 }

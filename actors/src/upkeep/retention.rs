@@ -1,12 +1,16 @@
-//! Moves finished runs out of memory, and deletes the runs, logs and artifacts that are past their time.
+//! Keeps the cluster's data from growing without limit, with two independent loops.
+//!
+//! One deletes the runs, logs and artifacts that are past their time. The other archives finished runs: it
+//! moves them out of the replicated state, and so out of memory.
 
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use cluster_state::{AgreedRetention, ClusterState};
 use common::tasks::Task;
 use domain::settings::MEMORY_SECONDS;
-use domain::{Capability, Reply};
+use domain::{Capability, Reply, Timestamp};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use state_machine::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns};
@@ -16,68 +20,114 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leader::LeaderContext;
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+const HOUR_MILLIS: u64 = 3_600_000;
+
+/// A command that deletes one kind of data, and what the log says about it.
+struct Deletion {
+    what: &'static str,
+    count: usize,
+    /// How long this kind is kept, if one time holds for all of it.
+    retention_millis: Option<u64>,
+    command: Command,
+}
+
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     tokio::select! {
         () = stop.cancelled() => Ok(()),
         never = faults::poll_faults_at(Point::Retention) => match never {},
-        never = delete_regularly(&queue) => match never {},
-        never = Box::pin(archive_regularly(&queue)) => match never {},
+        never = delete_regularly(&leader) => match never {},
+        never = Box::pin(archive_regularly(&leader)) => match never {},
     }
 }
 
-async fn delete_regularly(queue: &LeaderContext) -> Infallible {
+async fn delete_regularly(leader: &LeaderContext) -> Infallible {
     loop {
-        let state = queue.replica.state();
-        let now = clock::now();
-        let keep = queue.options.retention.agreed_in(&state);
-        let runs = state.expired_runs(keep, now);
-        let artifacts = state.expired_artifacts(now);
-        let logs = state.runs_with_expired_logs(keep, now);
-        let history = state_machine::expired_history(&state, keep, now);
-        let mut deletions = vec![
-            ("finished runs", runs.len(), keep.run_millis, Command::from(ForgetRuns { runs })),
-            ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
-            ("the logs of runs", logs.len(), keep.log_millis, ExpireLogs { runs: logs }.into()),
-            ("segments and bundles of old runs", history.len(), None, history.into()),
-        ];
-        deletions.retain(|(_, count, _, command)| {
-            *count > 0 && state_machine::check_release(&state, command).is_ok()
-        });
+        let state = leader.replica.state();
+        let deletions = due_deletions(&state, leader.options.retention.agreed_in(&state), clock::now());
         drop(state);
+
+        // Go on after a deletion that fails, and record the last error.
         let mut result = Ok(());
-        for (what, count, millis, command) in deletions {
-            let retention_hours = millis.map(|millis| millis / 3_600_000);
-            match queue.replica.propose(command).await {
+        for Deletion { what, count, retention_millis, command } in deletions {
+            let retention_hours = retention_millis.map(|millis| millis / HOUR_MILLIS);
+            match leader.replica.propose(command).await {
                 Ok(Reply::Refused(why)) => result = Err(format!("{what}: {why}")),
                 Ok(_) => tracing::info!(count, retention_hours, "retention deleted {what}"),
                 Err(error) => result = Err(format!("{what}: {error}")),
             }
         }
-        queue.tasks().record(Task::Retention, &result);
-        sleep(queue.options.retention_every).await;
+        leader.tasks().record(Task::Retention, &result);
+
+        sleep(leader.options.retention_every).await;
     }
 }
 
-async fn archive_regularly(queue: &LeaderContext) -> Infallible {
+/// Returns the deletions that have something to delete, and that every node's release understands.
+fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestamp) -> Vec<Deletion> {
+    let runs = state.expired_runs(retention, now);
+    let artifacts = state.expired_artifacts(now);
+    let logs = state.runs_with_expired_logs(retention, now);
+    let history = state_machine::expired_history(state, retention, now);
+
+    let mut deletions = vec![
+        Deletion {
+            what: "finished runs",
+            count: runs.len(),
+            retention_millis: retention.run_millis,
+            command: ForgetRuns { runs }.into(),
+        },
+        Deletion {
+            what: "expired artifacts",
+            count: artifacts.len(),
+            retention_millis: None,
+            command: ExpireArtifacts { artifacts }.into(),
+        },
+        Deletion {
+            what: "the logs of runs",
+            count: logs.len(),
+            retention_millis: retention.log_millis,
+            command: ExpireLogs { runs: logs }.into(),
+        },
+        Deletion {
+            what: "segments and bundles of old runs",
+            count: history.len(),
+            retention_millis: None,
+            command: history.into(),
+        },
+    ];
+    deletions.retain(|deletion| {
+        deletion.count > 0 && state_machine::check_release(state, &deletion.command).is_ok()
+    });
+    deletions
+}
+
+async fn archive_regularly(leader: &LeaderContext) -> Infallible {
     loop {
-        let agreed = queue.replica.state().agreed_setting(&MEMORY_SECONDS);
-        let memory = agreed.map_or(queue.options.memory, Duration::from_secs);
-        let archived = queue.tasks().watch(Task::RunArchiving, archive(queue, memory)).await;
-        queue.tasks().record(Task::RunArchiving, &archived);
-        // A new leader may not know the agreed time yet.
-        sleep(queue.options.retention_every.min(memory).min(queue.options.memory)).await;
+        let agreed_seconds = leader.replica.state().agreed_setting(&MEMORY_SECONDS);
+        let time_in_memory = agreed_seconds.map_or(leader.options.memory, Duration::from_secs);
+
+        let archived = leader.tasks().watch(Task::RunArchiving, archive(leader, time_in_memory)).await;
+        leader.tasks().record(Task::RunArchiving, &archived);
+
+        // This node's own time limits the pause too, because a new leader may not know the agreed time yet.
+        sleep(leader.options.retention_every.min(time_in_memory).min(leader.options.memory)).await;
     }
 }
 
-/// Goes on after a day that fails, and returns the first error.
-async fn archive(queue: &LeaderContext, memory: Duration) -> io::Result<()> {
-    let state = queue.replica.state();
+/// Archives the runs that are due, one day of them at a time. Goes on after a failure, and returns the first
+/// error.
+async fn archive(leader: &LeaderContext, time_in_memory: Duration) -> io::Result<()> {
+    let state = leader.replica.state();
     if !state.release.has(Capability::OldRuns) {
         return Ok(());
     }
+
+    let memory_millis = time_in_memory.as_millis() as u64;
+    let runs_by_day = blocking(move || Ok(state.runs_to_archive(clock::now(), memory_millis))).await?;
+
     let mut result = Ok(());
-    for day in blocking(move || Ok(state.runs_to_archive(clock::now(), memory.as_millis() as u64))).await? {
-        let archived = queue.storage.archive_runs(day).await;
+    for runs in runs_by_day {
+        let archived = leader.storage.archive_runs(runs).await;
         result = result.and(archived);
     }
     result

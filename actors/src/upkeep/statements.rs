@@ -1,4 +1,9 @@
-//! Has the statements about artifacts signed, merged and expired.
+//! Signs and maintains provenance statements, which say how each artifact was built
+//! (docs/adr/0046-provenance.md).
+//!
+//! One loop signs the statements of the attempts that the state lists as `unsigned`. The other compacts the
+//! stored statements: it merges them, and removes those that have expired. The crate `provenance` does the
+//! work of both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -18,91 +23,133 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leader::{LeaderContext, Options};
 
+/// Maximum number of new attempts that are signed in one commit.
 const MAX_BATCH: usize = 256;
+/// The pause before a failed attempt, or a failed batch, is signed again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The pause after a compaction that has left nothing to do.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
+const DAY_SECONDS: u64 = 24 * 3600;
+/// The subject under which the health checks get the result of a whole batch. Other subjects are attempts.
+const WHOLE_BATCH: &str = "";
 
-pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+/// When the signing of each attempt last failed.
+type Failures = BTreeMap<AttemptId, Instant>;
+
+pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     tokio::select! {
         () = stop.cancelled() => Ok(()),
-        never = sign_regularly(&queue) => match never {},
-        never = compact_regularly(&queue) => match never {},
+        never = sign_regularly(&leader) => match never {},
+        never = compact_regularly(&leader) => match never {},
     }
 }
 
-async fn sign_regularly(queue: &LeaderContext) -> Infallible {
-    // When each attempt last failed. Those that never did go first, so that a lost node holds up no others.
-    let mut failures = BTreeMap::<AttemptId, Instant>::new();
+async fn sign_regularly(leader: &LeaderContext) -> Infallible {
+    let mut failures = Failures::new();
+
     loop {
-        let unsigned = queue.replica.state().unsigned.clone();
-        failures.retain(|id, _| unsigned.contains(id));
-        let failed = BTreeSet::from_iter(failures.keys().map(AttemptId::to_string));
-        // A failure of a whole batch has no attempt as its subject.
-        let is_unsigned =
-            |subject: &str| if subject.is_empty() { !unsigned.is_empty() } else { failed.contains(subject) };
-        queue.tasks().retain_subjects(Task::Signing, is_unsigned);
-        let new = unsigned.iter().map(|(id, _)| id).filter(|id| !failures.contains_key(id));
-        let due = failures.iter().filter(|(_, at)| at.elapsed() >= RETRY_DELAY).min_by_key(|(_, at)| **at);
-        let batch = Vec::from_iter(new.take(MAX_BATCH).chain(due.map(|(id, _)| id)).copied());
-        if !batch.is_empty()
-            && let Err(error) = sign(queue, &batch, &mut failures).await
-        {
-            queue.tasks().record_failure(Task::Signing, "", &error.to_string());
-            sleep(RETRY_DELAY).await;
-        } else if batch.len() < MAX_BATCH {
-            sleep(queue.options.reconcile).await;
+        let state = leader.replica.state();
+        forget_settled_failures(leader, &state, &mut failures);
+        let batch = next_batch(&state, &failures);
+        drop(state);
+
+        let signed = if batch.is_empty() { Ok(()) } else { sign(leader, &batch, &mut failures).await };
+        match signed {
+            // More attempts may wait behind a full batch.
+            Ok(()) if batch.len() >= MAX_BATCH => {}
+            Ok(()) => sleep(leader.options.reconcile).await,
+            Err(error) => {
+                leader.tasks().record_failure(Task::Signing, WHOLE_BATCH, &error.to_string());
+                sleep(RETRY_DELAY).await;
+            }
         }
     }
 }
 
-async fn sign(
-    queue: &LeaderContext,
-    batch: &[AttemptId],
-    failures: &mut BTreeMap<AttemptId, Instant>,
-) -> io::Result<()> {
-    let storage = &queue.storage;
-    let vault = &queue.options.outbox.vault;
-    if queue.replica.state().provenance_keys.is_empty() {
-        if !crate::keys::may_seal(&queue.replica.state(), storage.parts().node, &vault.key_ids()) {
-            return Err(io::Error::other(
-                "this node's secrets.key_file differs from that of the other nodes",
-            ));
-        }
-        let create = CreateProvenanceKey(signer::new_key(vault, clock::now())?);
-        storage.propose_and_apply(create.into()).await.map_err(io::Error::other)?;
+/// Forgets, here and in the health checks, the failures of attempts that no longer wait for a signature.
+fn forget_settled_failures(leader: &LeaderContext, state: &ClusterState, failures: &mut Failures) {
+    failures.retain(|id, _| state.unsigned.contains(id));
+
+    let failed = BTreeSet::from_iter(failures.keys().map(AttemptId::to_string));
+    leader.tasks().retain_subjects(Task::Signing, |subject| match subject {
+        WHOLE_BATCH => !state.unsigned.is_empty(),
+        attempt => failed.contains(attempt),
+    });
+}
+
+/// Returns the attempts to sign next: new ones, and last at most one that has failed before. So the attempts
+/// of a lost node hold up no others.
+fn next_batch(state: &ClusterState, failures: &Failures) -> Vec<AttemptId> {
+    let new = state.unsigned.iter().map(|(id, _)| *id).filter(|id| !failures.contains_key(id));
+    let mut batch = Vec::from_iter(new.take(MAX_BATCH));
+
+    let oldest_failure = failures.iter().min_by_key(|(_, failed_at)| **failed_at);
+    if let Some((id, failed_at)) = oldest_failure
+        && failed_at.elapsed() >= RETRY_DELAY
+    {
+        batch.push(*id);
     }
-    let state = queue.replica.state();
-    let mut signer = Signer::new(storage, &state, vault, clock::now())?;
+    batch
+}
+
+/// Signs a batch. An attempt that cannot be signed is added to `failures`, and does not fail the batch.
+async fn sign(leader: &LeaderContext, batch: &[AttemptId], failures: &mut Failures) -> io::Result<()> {
+    if leader.replica.state().provenance_keys.is_empty() {
+        create_signing_key(leader).await?;
+    }
+
+    let state = leader.replica.state();
+    let mut signer = Signer::new(&leader.storage, &state, &leader.options.outbox.vault, clock::now())?;
     for attempt in batch {
         if let Err(error) = signer.add(*attempt).await {
             failures.insert(*attempt, Instant::now());
-            queue.tasks().record_failure(Task::Signing, &attempt.to_string(), &error.to_string());
+            leader.tasks().record_failure(Task::Signing, &attempt.to_string(), &error.to_string());
         }
     }
-    signer.commit().await.inspect(|()| queue.tasks().record_success(Task::Signing, ""))
+
+    signer.commit().await?;
+    leader.tasks().record_success(Task::Signing, WHOLE_BATCH);
+    Ok(())
 }
 
-async fn compact_regularly(queue: &LeaderContext) -> Infallible {
+/// Creates the cluster's first signing key. It is stored as a secret, so the other nodes must be able to open
+/// it.
+async fn create_signing_key(leader: &LeaderContext) -> io::Result<()> {
+    let vault = &leader.options.outbox.vault;
+    let node = leader.storage.parts().node;
+    if !crate::keys::may_seal(&leader.replica.state(), node, &vault.key_ids()) {
+        return Err(io::Error::other("this node's secrets.key_file differs from that of the other nodes"));
+    }
+
+    let create = CreateProvenanceKey(signer::new_key(vault, clock::now())?);
+    leader.storage.propose_and_apply(create.into()).await.map_err(io::Error::other)?;
+    Ok(())
+}
+
+async fn compact_regularly(leader: &LeaderContext) -> Infallible {
     loop {
-        let keep = statement_retention(&queue.replica.state(), &queue.options);
-        let step = queue
-            .tasks()
-            .watch(Task::StatementCompaction, compaction::step(&queue.storage, clock::now(), keep))
-            .await;
-        queue.tasks().record(Task::StatementCompaction, &step);
-        match step {
+        let retention = statement_retention(&leader.replica.state(), &leader.options);
+        let step = compaction::step(&leader.storage, clock::now(), retention);
+        let has_more_to_do = leader.tasks().watch(Task::StatementCompaction, step).await;
+        leader.tasks().record(Task::StatementCompaction, &has_more_to_do);
+
+        match has_more_to_do {
             Ok(true) => {}
             Ok(false) => sleep(COMPACTION_INTERVAL).await,
-            Err(_) => sleep(queue.options.retention_every).await,
+            Err(_) => sleep(leader.options.retention_every).await,
         }
     }
 }
 
-/// Returns the longest time that any member asks for, and at least that of runs. None if nothing may be deleted.
+/// Returns how long statements are kept: as long as any member asks for, and at least as long as runs. None
+/// if nothing may be deleted, because the members have not agreed on these times.
 fn statement_retention(state: &ClusterState, options: &Options) -> Option<Duration> {
-    let longest = Duration::from_secs(state.largest_setting(&PROVENANCE_DAYS).saturating_mul(24 * 3600));
-    let longest = longest
-        .max(options.statement_retention)
-        .max(Duration::from_millis(options.retention.agreed_in(state).run_millis?));
-    state.is_agreed_for_deletion(&PROVENANCE_DAYS).then_some(longest)
+    if !state.is_agreed_for_deletion(&PROVENANCE_DAYS) {
+        return None;
+    }
+
+    let of_runs = Duration::from_millis(options.retention.agreed_in(state).run_millis?);
+    let longest_days = state.largest_setting(&PROVENANCE_DAYS);
+    let of_members = Duration::from_secs(longest_days.saturating_mul(DAY_SECONDS));
+    Some(of_members.max(options.statement_retention).max(of_runs))
 }

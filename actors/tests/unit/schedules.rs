@@ -1,9 +1,18 @@
 //! The times of cron schedules.
 
-use actors::internals::missed_and_next_times;
+use actors::internals::schedule_times;
 use domain::Timestamp;
 
 const HOUR: u64 = 3600 * 1000;
+
+fn missed_and_next_times(
+    cron: &str,
+    zone: &str,
+    last: Timestamp,
+    now: Timestamp,
+) -> Option<(Option<Timestamp>, Option<Timestamp>)> {
+    schedule_times(cron, zone, last, now).map(|times| (times.missed, times.next))
+}
 
 #[test]
 fn latest_time_is_due_after_an_outage_of_years() {

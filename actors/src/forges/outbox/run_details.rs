@@ -1,5 +1,8 @@
-//! Reads what a notification says beyond its stored content. A line of a log is read only when the message is sent, so
-//! that the state holds no copy which would outlive the log's deletion.
+//! Reads the details that a notification shows beyond its stored content: the pull request, and why the run
+//! failed.
+//!
+//! The cause is often a line of a log. It is read only when the message is sent, so that the state holds no
+//! copy which would outlive the log's deletion.
 
 use std::time::Duration;
 
@@ -18,33 +21,52 @@ pub(super) async fn read(
     run: RunId,
     message: &Notification,
 ) -> Option<RunDetails> {
-    state.find_repo(&message.repo).filter(|(repo, _)| state.repo_has(*repo, NewDefault::DetailedMessages))?;
+    let (repo, _) = state.find_repo(&message.repo)?;
+    if !state.repo_has(repo, NewDefault::DetailedMessages) {
+        return None;
+    }
+
     let pull_request = state.runs.get(&run).and_then(|run| state.root_run(run).event.pull_request()).cloned();
-    let failed = message.failed_jobs.iter().filter_map(|(index, _)| {
+    let cause = failure_cause(state, storage, run, message).await;
+    Some(RunDetails { pull_request, cause })
+}
+
+/// Says why the run's first failed job has failed: with a line of its log, or else with its attempt's reason.
+async fn failure_cause(
+    state: &ClusterState,
+    storage: &ClusterStorage,
+    run: RunId,
+    message: &Notification,
+) -> Option<String> {
+    let failed_attempts = message.failed_jobs.iter().filter_map(|(index, _)| {
         let job = JobId { run, index: *index };
         let id = state.jobs.get(&job)?.attempt_id(job);
         Some((id, state.attempts.get(&id)?))
     });
     // The first failure often causes the others.
-    let Some((id, attempt)) = failed.min_by_key(|(_, attempt)| attempt.finished_at) else {
-        return Some(RunDetails { pull_request, cause: None });
-    };
-    let line =
-        tokio::time::timeout(LOG_TIMEOUT, Box::pin(error_line(state, storage, id))).await.ok().flatten();
-    let reason = Some(attempt.reason.to_string()).filter(|reason| !reason.is_empty());
-    Some(RunDetails { pull_request, cause: line.or(reason) })
+    let (id, attempt) = failed_attempts.min_by_key(|(_, attempt)| attempt.finished_at)?;
+
+    let reading = Box::pin(error_line(state, storage, id));
+    if let Ok(Some(line)) = tokio::time::timeout(LOG_TIMEOUT, reading).await {
+        return Some(line);
+    }
+    Some(attempt.reason.to_string()).filter(|reason| !reason.is_empty())
 }
 
-/// Returns None if no line stands out, or the log cannot be read.
+/// Returns the line of the failed step that names its first failed test, or else its first error. None if
+/// there is no such line, or the log cannot be read.
 async fn error_line(state: &ClusterState, storage: &ClusterStorage, id: AttemptId) -> Option<String> {
-    // The errors of an attempt that timed out or was lost did not end it.
+    // If an attempt timed out or was lost, the errors in its log are not what ended it.
     let attempt = state.attempts.get(&id).filter(|attempt| attempt.outcome == Some(Outcome::Failed))?;
-    let spec = state.job_spec::<JobSpec>(id.job).ok()??;
-    let step = domain::decisive_step(&spec.steps, |step| attempt.steps.get(step)?.outcome)?;
+    let spec = state.job_spec::<JobSpec>(id.job).ok().flatten()?;
+    let failed_step = domain::decisive_step(&spec.steps, |step| attempt.steps.get(step)?.outcome)?;
+
     let outline = storage.log_outline(id).await.ok()?;
-    let section = outline.section_of(step)?;
-    let tests = storage.failed_tests(id, &outline, section).await.ok()?.tests;
-    let number = tests.first().map(|test| test.log_line).or(section.first_error())?;
-    let mut lines = storage.collect_lines(id, &outline, number..number + 1, Vec::new()).await.ok()?;
+    let section = outline.section_of(failed_step)?;
+    let failed_tests = storage.failed_tests(id, &outline, section).await.ok()?.tests;
+    let line_number = failed_tests.first().map(|test| test.log_line).or(section.first_error())?;
+
+    let mut lines =
+        storage.collect_lines(id, &outline, line_number..line_number + 1, Vec::new()).await.ok()?;
     Some(lines.pop()?.text.trim().to_owned())
 }

@@ -1,11 +1,15 @@
 //! Commit statuses as a kind of message. Each repository is a lane.
 //!
-//! The state holds only notices that a status has changed. The status itself is built when it is sent, so the latest
-//! one wins. A notice is removed once the forge has accepted the status.
+//! The state holds only [`notices`] that a status has changed. The status itself is built when it is sent
+//! ([`message`]), so the latest one wins. [`requests`] takes it to the forge. The notice is removed once the
+//! forge has accepted the status, or refused it for good.
 
+mod descriptions;
 mod known_checks;
 mod message;
 mod notices;
+mod requests;
+mod subject;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,9 +19,8 @@ use cluster_state::ClusterState;
 use common::tasks::Task;
 use domain::{ContactKind, Fence, RepoId, RunId};
 use forge::Forge;
-use forge::status::{RetryDecision, State, Status};
-use forge_api::github::KnownCheck;
-use forge_api::{CheckDetails, ForgeClient, ForgeResponse};
+use forge::status::{RetryDecision, State};
+use forge_api::{ForgeClient, ForgeResponse};
 use history::{Condition, RunFilter, RunQuery, RunSearch};
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
@@ -26,29 +29,29 @@ use secrets::Purpose;
 use state_machine::{Command, Effect, ReportStatus};
 
 use self::known_checks::{KnownChecks, SharedCheck};
-use self::message::{Check, Message, Subject};
+use self::message::Message;
 use self::notices::Notice;
 use super::{
     Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
     report_delay,
 };
 use crate::leader::LeaderContext;
-use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
+use crate::metrics::{
+    OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, SENT_ACCEPTED, SENT_GIVEN_UP, SENT_TO_RETRY, age_seconds,
+};
 
 /// Maximum number of obsolete notices removed in one round.
 const MAX_OBSOLETE_PER_ROUND: usize = 64;
 
-/// A commit with more old runs of one event is the head of a branch with a schedule.
+/// Maximum number of archived runs that count for a status. Only a commit on which a schedule keeps running
+/// has more.
 const MAX_OLD_RUNS: usize = 100;
-/// The pause before a status is tried again that waits for this node's index of old runs.
+/// Retry delay for a status whose archived runs cannot be searched yet, because this node's index is not
+/// ready.
 const INDEX_DELAY: Duration = Duration::from_secs(2);
 
-/// GitHub may refuse an App's new token for five seconds, until all of its servers know it.
-const NEW_TOKEN_DELAYS: [Duration; 3] =
-    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(3)];
-
 pub(super) struct Statuses {
-    queue: LeaderContext,
+    leader: LeaderContext,
     client: ForgeClient,
     /// The runs whose start is still to be reported. A start leaves no notice in the state.
     started: BTreeSet<RunId>,
@@ -58,7 +61,7 @@ pub(super) struct Statuses {
 pub(super) enum Receipt {
     /// The status was accepted, or refused for good.
     Done {
-        /// The run whose start needs no report any more.
+        /// The run that the forge now knows to have started, and that can leave [`Statuses::started`].
         started: Option<RunId>,
     },
     Retry {
@@ -66,11 +69,24 @@ pub(super) enum Receipt {
     },
 }
 
+/// One try to send a status.
+struct StatusTry {
+    leader: LeaderContext,
+    client: ForgeClient,
+    checks: Arc<Mutex<KnownChecks>>,
+    repo: RepoId,
+    /// See [`Notice::owner`].
+    owner: String,
+    notice: Notice,
+    /// See [`Notice::fence`].
+    fence: Option<Fence>,
+}
+
 impl Statuses {
-    pub(super) async fn new(queue: LeaderContext) -> Result<Self, ActorProcessingErr> {
-        let client = queue.connector.client().await?;
-        let checks = Arc::new(Mutex::new(KnownChecks::new(&queue.replica.state())));
-        Ok(Self { queue, client, started: BTreeSet::new(), checks })
+    pub(super) async fn new(leader: LeaderContext) -> Result<Self, ActorProcessingErr> {
+        let client = leader.connector.client().await?;
+        let checks = Arc::new(Mutex::new(KnownChecks::new(&leader.replica.state())));
+        Ok(Self { leader, client, started: BTreeSet::new(), checks })
     }
 }
 
@@ -86,7 +102,10 @@ impl MessageKind for Statuses {
             Effect::WakeOutbox => true,
             Effect::StartAttempt { attempt, .. } => {
                 let run = attempt.job.run;
-                message::reports_running_state(&self.queue.replica.state(), run) && self.started.insert(run)
+                if !message::reports_running_state(&self.leader.replica.state(), run) {
+                    return false;
+                }
+                self.started.insert(run)
             }
             _ => false,
         }
@@ -95,8 +114,9 @@ impl MessageKind for Statuses {
     async fn tick(&mut self, state: &ClusterState) {
         gauge!(OUTBOX_NOTICES).set(notices::stored(state).count() as f64);
         gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
+
         self.checks.lock().forget_old(state);
-        remove_obsolete_notices(&self.queue, state).await;
+        remove_obsolete_notices(&self.leader, state).await;
     }
 
     fn clear_gauges() {
@@ -106,14 +126,15 @@ impl MessageKind for Statuses {
 
     fn forget_obsolete(&mut self, state: &ClusterState, lanes: &mut Lanes<RepoId, String>) {
         self.started.retain(|run| state.runs.get(run).is_some_and(|run| run.outcome.is_none()));
+
         let waiting =
             BTreeSet::from_iter(notices::pending(state, &self.started).map(|notice| notice.owner()));
         lanes.retain_keys(|owner| waiting.contains(owner));
-        self.queue.tasks().retain_subjects(Task::Statuses, |owner| waiting.contains(owner));
+        self.leader.tasks().retain_subjects(Task::Statuses, |owner| waiting.contains(owner));
     }
 
     fn queued(&self, state: &ClusterState, is_free: impl Fn(&RepoId) -> bool) -> Vec<QueuedMessage<Self>> {
-        let queue = |notice: Notice| {
+        let to_queued = |notice: Notice| {
             let (repo, commit) = notice.commit(state).filter(|(repo, _)| is_free(repo))?;
             let server = state.repos.get(&repo)?.access.status.as_ref()?.api_url.clone();
             let subject = commit.to_owned();
@@ -125,39 +146,24 @@ impl MessageKind for Statuses {
                 detail: notice,
             })
         };
-        notices::pending(state, &self.started).filter_map(queue).collect()
+        notices::pending(state, &self.started).filter_map(to_queued).collect()
     }
 
     fn send(&mut self, state: &ClusterState, queued: QueuedMessage<Self>) -> Option<Sending<Receipt>> {
-        let message = queued.detail.message(state)?;
-        let fence = queued.detail.fence(state);
-        let search = old_runs_of_commit(state, &queued.detail);
-        let queue = self.queue.clone();
-        let client = self.client.clone();
-        let checks = Arc::clone(&self.checks);
-        Some(Box::pin(async move {
-            // The state has no results of runs that release 0.4 has archived, nor of commits that it has forgotten.
-            let state = match queue.storage.overlay(Vec::from_iter(search.clone()), clock::now()).await {
-                Ok(overlay) => {
-                    // One segment that cannot be read must not stop the statuses of all repositories.
-                    if let Err(error) = overlay.clone().complete() {
-                        tracing::warn!(of = %queued.key, %error, "sending a status that may overlook an old failure of its commit");
-                    }
-                    overlay.state
-                }
-                Err(error) => {
-                    let receipt = Receipt::Retry { why: error.to_string() };
-                    return SendOutcome { failure: Some(Failure::Receiver(INDEX_DELAY)), receipt };
-                }
-            };
-            let message = search.and_then(|_| queued.detail.message(&state)).unwrap_or(message);
-            let known = Vec::from_iter(message.checks.iter().map(|check| match check.subject {
-                Some(subject) => checks.lock().get(&state, subject, &message.content.context),
-                None => checks.lock().combined(&state, queued.lane, &message.commit),
-            }));
-            drop(state);
-            Box::pin(send(queue, client, queued, message, known, fence)).await
-        }))
+        let Queued { lane: repo, key: owner, detail: notice, .. } = queued;
+        let message = notice.message(state)?;
+        let search = old_runs_of_commit(state, &notice);
+
+        let status_try = StatusTry {
+            leader: self.leader.clone(),
+            client: self.client.clone(),
+            checks: Arc::clone(&self.checks),
+            repo,
+            owner,
+            fence: notice.fence(state),
+            notice,
+        };
+        Some(Box::pin(status_try.run(message, search)))
     }
 
     fn record(&mut self, owner: String, receipt: Receipt, _: Option<Duration>) {
@@ -166,18 +172,132 @@ impl MessageKind for Statuses {
                 if let Some(run) = started {
                     self.started.remove(&run);
                 }
-                self.queue.tasks().record_success(Task::Statuses, &owner);
+                self.leader.tasks().record_success(Task::Statuses, &owner);
             }
-            Receipt::Retry { why } => self.queue.tasks().record_failure(Task::Statuses, &owner, &why),
+            Receipt::Retry { why } => self.leader.tasks().record_failure(Task::Statuses, &owner, &why),
         }
     }
 }
 
-/// Returns the search for the old runs that may count for a status. That of a run is named after its event.
+impl StatusTry {
+    /// Sends `message`. If there is a search for archived runs, the message is first built again with their
+    /// results.
+    async fn run(self, mut message: Message, search: Option<RunQuery>) -> SendOutcome<Receipt> {
+        // The state has no results of runs that release 0.4 has archived, nor of commits that it has
+        // forgotten.
+        let has_search = search.is_some();
+        let overlay = match self.leader.storage.overlay(Vec::from_iter(search), clock::now()).await {
+            Ok(overlay) => overlay,
+            Err(error) => return retry(Failure::Receiver(INDEX_DELAY), error.to_string()),
+        };
+        // One segment of the archive that cannot be read must not stop the statuses of all repositories.
+        if let Err(error) = overlay.clone().complete() {
+            tracing::warn!(of = %self.owner, %error, "sending a status that may overlook an old failure of its commit");
+        }
+
+        if has_search && let Some(rebuilt) = self.notice.message(&overlay.state) {
+            message = rebuilt;
+        }
+        let known_checks = self.known_checks(&overlay.state, &message);
+        drop(overlay);
+
+        Box::pin(self.send(message, known_checks)).await
+    }
+
+    /// Returns what is known about each of the message's checks.
+    fn known_checks(&self, state: &ClusterState, message: &Message) -> Vec<SharedCheck> {
+        let known = message.checks.iter().map(|check| match check.subject {
+            Some(subject) => self.checks.lock().get(state, subject, &message.content.context),
+            None => self.checks.lock().combined(state, self.repo, &message.commit),
+        });
+        known.collect()
+    }
+
+    /// Sends the status, and removes its notice once the forge has accepted it or refused it for good.
+    async fn send(self, message: Message, known_checks: Vec<SharedCheck>) -> SendOutcome<Receipt> {
+        let settings = self.leader.notify_settings();
+        let token = match settings.vault.open(&message.sealing_name, Purpose::Statuses, &message.token.0) {
+            Ok(token) => token,
+            Err(error) => {
+                let why = format!("cannot open the token of {}: {error}", message.name);
+                return retry(Failure::Receiver(SEALED_TOKEN_DELAY), why);
+            }
+        };
+
+        let response =
+            requests::send_message(&self.client, &message, &known_checks, &token, &settings.base_url).await;
+        let ForgeResponse { next, why, code, lacks_commit, .. } = response;
+
+        let refusal = match next {
+            RetryDecision::Done => {
+                count_outcome(message.forge, SENT_ACCEPTED);
+                None
+            }
+            RetryDecision::Retry { after_seconds } => {
+                count_outcome(message.forge, SENT_TO_RETRY);
+                report_delay(&self.leader, self.repo, ContactKind::Status, &why).await;
+                return retry(classify_failure(code, after_seconds), why);
+            }
+            RetryDecision::GiveUp { why } => {
+                // Mask the token, in case the server echoed it.
+                let why = why.replace(&token, "***");
+                tracing::warn!(of = %self.owner, repository = message.name, why, "forge refused a commit status; giving up");
+                count_outcome(message.forge, SENT_GIVEN_UP);
+                Some(why)
+            }
+        };
+
+        // A better token can help only with these answers. Forges hide a private repository behind 404.
+        let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
+        // The combined status is also sent for a commit that a force push has removed before anybody could
+        // read it. That the forge lacks this commit says nothing about the repository.
+        let is_expected_refusal = lacks_commit && self.notice.run().is_none();
+        if !is_expected_refusal {
+            let resend = self.notice.run().filter(|_| should_resend);
+            report_refusal(&self.leader, ReportStatus { repo: self.repo, refusal, resend }).await;
+        }
+
+        if let Some(fence) = self.fence
+            && let Err(error) =
+                self.leader.replica.propose(self.notice.sent_command(fence, should_resend)).await
+        {
+            // The notice stays in the outbox, so this leader or the next will send the status again.
+            return retry(Failure::Receiver(Duration::ZERO), error.to_string());
+        }
+
+        let started = match self.notice {
+            Notice::Run(run) if message.content.state != State::Pending => Some(run),
+            _ => None,
+        };
+        SendOutcome { failure: None, receipt: Receipt::Done { started } }
+    }
+}
+
+fn retry(failure: Failure, why: String) -> SendOutcome<Receipt> {
+    SendOutcome { failure: Some(failure), receipt: Receipt::Retry { why } }
+}
+
+/// Blames the forge if it did not answer or has asked for a pause, and otherwise the message.
+fn classify_failure(status_code: u16, retry_after_seconds: u64) -> Failure {
+    let has_answered = status_code != 0;
+    if has_answered && retry_after_seconds == 0 {
+        Failure::Message
+    } else {
+        Failure::Receiver(Duration::from_secs(retry_after_seconds))
+    }
+}
+
+/// Returns the search for the archived runs that may count for a status. None if the cluster has archived
+/// none.
 fn old_runs_of_commit(state: &ClusterState, notice: &Notice) -> Option<RunQuery> {
-    let (repo, commit) = notice.commit(state).filter(|_| !state.history.is_empty())?;
-    let event = notice.run().and_then(|id| state.runs.get(&id)).map(|run| run.event.kind.as_str());
-    let filter = RunFilter { event, ..RunFilter::default() };
+    if state.history.is_empty() {
+        return None;
+    }
+    let (repo, commit) = notice.commit(state)?;
+
+    // The name of a run's status includes its event, so only runs of the same kind of event count.
+    let run = notice.run().and_then(|id| state.runs.get(&id));
+    let filter = RunFilter { event: run.map(|run| run.event.kind.as_str()), ..RunFilter::default() };
     let search = RunSearch { filter, ..RunSearch::in_repo(repo, MAX_OLD_RUNS) };
     Some(search.with(Condition::StatusCommit(commit.to_owned())).into())
 }
@@ -185,155 +305,27 @@ fn old_runs_of_commit(state: &ClusterState, notice: &Notice) -> Option<RunQuery>
 fn commands_for_obsolete_notices(state: &ClusterState) -> Vec<Command> {
     let obsolete =
         notices::stored(state).filter(|notice| notice.is_obsolete(state)).take(MAX_OBSOLETE_PER_ROUND);
-    obsolete.filter_map(|notice| Some(notice.sent_command(notice.fence(state)?, false))).collect()
+    let should_resend = false;
+    obsolete.filter_map(|notice| Some(notice.sent_command(notice.fence(state)?, should_resend))).collect()
 }
 
-async fn remove_obsolete_notices(queue: &LeaderContext, state: &ClusterState) {
+async fn remove_obsolete_notices(leader: &LeaderContext, state: &ClusterState) {
     for command in commands_for_obsolete_notices(state) {
-        if let Err(error) = queue.replica.propose(command).await {
-            return tracing::debug!(%error, "failed to remove obsolete notices");
-        }
-    }
-}
-
-/// Sends one commit status, and removes its outbox entry once the forge has accepted or permanently refused
-/// it.
-async fn send(
-    queue: LeaderContext,
-    client: ForgeClient,
-    queued: QueuedMessage<Statuses>,
-    message: Message,
-    known: Vec<SharedCheck>,
-    fence: Option<Fence>,
-) -> SendOutcome<Receipt> {
-    let Queued { lane: repo, key: owner, detail: notice, .. } = queued;
-    let options = queue.notify_settings();
-    let retry = |failure, why| SendOutcome { failure: Some(failure), receipt: Receipt::Retry { why } };
-    let token = match options.vault.open(&message.sealing_name, Purpose::Statuses, &message.token.0) {
-        Ok(token) => token,
-        Err(error) => {
-            return retry(
-                Failure::Receiver(SEALED_TOKEN_DELAY),
-                format!("cannot open the token of {}: {error}", message.name),
-            );
-        }
-    };
-    let target_url = format!("{}/{}", options.base_url, message.content.page);
-    let status = Status {
-        forge: message.forge,
-        api_url: &message.api_url,
-        repository: &message.repository,
-        commit: &message.commit,
-        git_ref: None,
-        state: message.content.state,
-        context: &message.content.context,
-        description: &message.content.description,
-        target_url: &target_url,
-        token: &token,
-    };
-    let mut response = deliver(&client, &status, &message, &known).await;
-    if let (RetryDecision::Done, Some(of_path)) = (&response.next, &message.of_path) {
-        let message::StatusContent { state, context, description, page } = of_path;
-        let target_url = &format!("{}/{page}", options.base_url);
-        response = client
-            .send_status(&Status { state: *state, context, description, target_url, ..status }, None)
-            .await;
-    }
-    let ForgeResponse { next, why, code, lacks_commit, .. } = response;
-    let refusal = match next {
-        RetryDecision::Done => None,
-        RetryDecision::Retry { after_seconds } => {
-            count_outcome(message.forge, "again");
-            report_delay(&queue, repo, ContactKind::Status, &why).await;
-            let failure = match after_seconds {
-                0 if code != 0 => Failure::Message,
-                seconds => Failure::Receiver(Duration::from_secs(seconds)),
-            };
-            return retry(failure, why);
-        }
-        RetryDecision::GiveUp { why } => {
-            // Mask the token, in case the server echoed it.
-            let why = why.replace(&token, "***");
-            tracing::warn!(of = %owner, repository = message.name, why, "forge refused a commit status; giving up");
-            Some(why)
-        }
-    };
-    count_outcome(message.forge, if refusal.is_some() { "never" } else { "told" });
-    // A better token can help only with these answers. Forges hide a private repository behind 404.
-    let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
-    // The combined status is also sent for a commit that was pushed over before anybody could read it.
-    if notice.run().is_some() || !lacks_commit {
-        let resend = notice.run().filter(|_| should_resend);
-        report_refusal(&queue, ReportStatus { repo, refusal, resend }).await;
-    }
-    if let Some(fence) = fence
-        && let Err(error) = queue.replica.propose(notice.sent_command(fence, should_resend)).await
-    {
-        // The entry stays in the outbox, so this leader or the next will send the status again.
-        return retry(Failure::Receiver(Duration::ZERO), error.to_string());
-    }
-    let started =
-        notice.run().filter(|_| matches!(notice, Notice::Run(_)) && message.content.state != State::Pending);
-    SendOutcome { failure: None, receipt: Receipt::Done { started } }
-}
-
-/// Sends a status for each ref, or else each of the checks. Returns an answer that is no success, if there is one.
-async fn deliver(
-    client: &ForgeClient,
-    status: &Status<'_>,
-    message: &Message,
-    known: &[SharedCheck],
-) -> ForgeResponse {
-    let Message { checks, refs, .. } = message;
-    for (place, (check, known)) in checks.iter().zip(known).enumerate() {
-        let response = send_check(client, status, check, &mut *known.lock().await).await;
-        if place + 1 == checks.len() || !matches!(response.next, RetryDecision::Done) {
-            return response;
-        }
-    }
-    let mut worst = None::<ForgeResponse>;
-    for name in refs {
-        let response = client.send_status(&Status { git_ref: Some(name), ..*status }, None).await;
-        match response.next {
-            RetryDecision::Retry { .. } => return response,
-            // The token may lack the right for one protected branch only.
-            RetryDecision::GiveUp { .. } => worst = Some(response),
-            RetryDecision::Done => worst = worst.or(Some(response)),
-        }
-    }
-    match worst {
-        Some(response) => response,
-        None => client.send_status(status, None).await,
-    }
-}
-
-async fn send_check(
-    client: &ForgeClient,
-    status: &Status<'_>,
-    check: &Check,
-    known: &mut KnownCheck,
-) -> ForgeResponse {
-    let Check { subject, state, description, annotations } = check;
-    let status = Status { state: *state, description, ..*status };
-    let external_id = subject.map_or_else(|| status.commit.to_owned(), Subject::id);
-    let mut delays = NEW_TOKEN_DELAYS.into_iter();
-    loop {
-        let response = client
-            .send_status(&status, Some(CheckDetails { external_id: &external_id, annotations, known }))
-            .await;
-        match delays.next().filter(|_| response.code == 401) {
-            Some(delay) => tokio::time::sleep(delay).await,
-            None => return response,
+        if let Err(error) = leader.replica.propose(command).await {
+            tracing::debug!(%error, "failed to remove obsolete notices");
+            return;
         }
     }
 }
 
 /// Records that a forge refuses statuses, or accepts them again.
-async fn report_refusal(queue: &LeaderContext, report: ReportStatus) {
-    if report.refusal.is_none() && !queue.replica.state().refused_statuses.contains(&report.repo) {
+async fn report_refusal(leader: &LeaderContext, report: ReportStatus) {
+    let is_news = report.refusal.is_some() || leader.replica.state().refused_statuses.contains(&report.repo);
+    if !is_news {
         return;
     }
-    if let Err(error) = queue.replica.propose(report.into()).await {
+
+    if let Err(error) = leader.replica.propose(report.into()).await {
         tracing::debug!(%error, "failed to record the forge's answer to a commit status");
     }
 }

@@ -1,4 +1,7 @@
 //! Lists the statuses that wait to be sent, and builds the commands that remove them. Pure.
+//!
+//! The state keeps its notices in three tables: `outbox` for runs, `job_outbox` for jobs, and `commit_outbox`
+//! for the statuses that belong to no present run. [`Notice`] stands for an entry of any of them.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +9,7 @@ use cluster_state::{COMBINED_STATUS, ClusterState};
 use domain::{Fence, JobId, RepoId, RunId, StatusKey};
 use state_machine::{Command, CommitStatusSent, JobStatusSent, NoticeSent};
 
+use super::descriptions::has_started;
 use super::message::{self, Message};
 
 /// Says which status has changed.
@@ -25,7 +29,7 @@ impl Notice {
         }
     }
 
-    /// Names the run or the commit. Its statuses share their backoff, and their line on the board of tasks.
+    /// Names the run or the commit. Its statuses share their backoff, and one entry in the health checks.
     pub(super) fn owner(&self) -> String {
         match self {
             Self::Run(run) | Self::Job(JobId { run, .. }) => run.to_string(),
@@ -33,6 +37,7 @@ impl Notice {
         }
     }
 
+    /// Returns the commit that gets the status.
     pub(super) fn commit<'a>(&'a self, state: &'a ClusterState) -> Option<(RepoId, &'a str)> {
         match self {
             Self::Run(run) | Self::Job(JobId { run, .. }) => state.reported_commit(*run),
@@ -40,7 +45,8 @@ impl Notice {
         }
     }
 
-    /// Returns None for the start of a run, which leaves nothing in the state.
+    /// Returns the log entry that last changed the status. None for the start of a run, which leaves nothing
+    /// in the state.
     pub(super) fn fence(&self, state: &ClusterState) -> Option<Fence> {
         match self {
             Self::Run(run) => state.outbox.get(run).map(|notice| notice.fence),
@@ -49,6 +55,7 @@ impl Notice {
         }
     }
 
+    /// Builds the status as it is now. None if there is nothing to send.
     pub(super) fn message(&self, state: &ClusterState) -> Option<Message> {
         match self {
             Self::Run(run) => message::build(state, *run, None),
@@ -62,11 +69,19 @@ impl Notice {
 
     /// Returns whether the repository no longer reports statuses, or the status has no results left.
     pub(super) fn is_obsolete(&self, state: &ClusterState) -> bool {
-        self.commit(state).and_then(|(repo, _)| message::destination(state, repo)).is_none()
-            || matches!(self, Self::Commit(key) if *key.2 != *COMBINED_STATUS && state.queued_status(key).is_none())
+        let destination = self.commit(state).and_then(|(repo, _)| message::destination(state, repo));
+        if destination.is_none() {
+            return true;
+        }
+
+        let Self::Commit(key @ (_, _, name)) = self else { return false };
+        **name != *COMBINED_STATUS && state.queued_status(key).is_none()
     }
 
-    /// `should_resend` matters only for a commit's notice, because `ReportStatus` keeps those of runs.
+    /// Builds the command that removes the notice, unless the status has changed again since `fence`.
+    ///
+    /// With `should_resend`, a commit's notice is kept until the repository has a better token. For runs,
+    /// `ReportStatus` does that.
     pub(super) fn sent_command(&self, fence: Fence, should_resend: bool) -> Command {
         match self {
             Self::Run(run) => NoticeSent { run: *run, fence }.into(),
@@ -78,29 +93,41 @@ impl Notice {
 
 /// Returns the notices in the state, except those that wait for a better token.
 pub(super) fn stored(state: &ClusterState) -> impl Iterator<Item = Notice> {
-    let runs = state.outbox.iter().map(|(run, _)| Notice::Run(*run));
-    runs.chain(of_commits(state)).chain(state.job_outbox.iter().map(|(job, _)| Notice::Job(*job)))
+    let jobs = state.job_outbox.iter().map(|(job, _)| Notice::Job(*job));
+    run_notices(state).chain(commit_notices(state)).chain(jobs)
 }
 
-/// Returns the statuses to send, oldest first: runs in the outbox, runs that have started since their last status, commits,
-/// and then jobs. Only each run's first job is listed, because a repository sends one request at a time.
+/// Returns the statuses to send, in this order: runs in the outbox, runs that have started since their last
+/// status, commits, and jobs. Within each group, the oldest is first.
 pub(super) fn pending<'a>(
     state: &'a ClusterState,
     started: &'a BTreeSet<RunId>,
 ) -> impl Iterator<Item = Notice> + use<'a> {
-    let in_outbox = state.outbox.iter().map(|(run, _)| *run);
-    let started =
-        started.iter().filter(|run| !state.outbox.contains(run) && message::has_started(state, **run));
-    let first = state.job_outbox.iter().next().map(|(job, _)| *job);
-    let jobs = std::iter::successors(first, |job| {
-        let later = JobId { run: RunId(job.run.0.checked_add(1)?), index: 0 };
-        state.job_outbox.range(later..).next().map(|(job, _)| *job)
-    });
-    in_outbox.chain(started.copied()).map(Notice::Run).chain(of_commits(state)).chain(jobs.map(Notice::Job))
+    let only_started = started.iter().filter(|run| !state.outbox.contains(run) && has_started(state, **run));
+
+    run_notices(state)
+        .chain(only_started.copied().map(Notice::Run))
+        .chain(commit_notices(state))
+        .chain(first_job_notices(state))
 }
 
-fn of_commits(state: &ClusterState) -> impl Iterator<Item = Notice> {
+fn run_notices(state: &ClusterState) -> impl Iterator<Item = Notice> {
+    state.outbox.iter().map(|(run, _)| Notice::Run(*run))
+}
+
+fn commit_notices(state: &ClusterState) -> impl Iterator<Item = Notice> {
     let mut waiting = Vec::from_iter(state.commit_outbox.iter().filter(|(_, notice)| !notice.is_refused));
     waiting.sort_by_key(|(_, notice)| notice.fence.0);
     waiting.into_iter().map(|(key, _)| Notice::Commit(key.clone()))
+}
+
+/// Returns the notice of each run's first waiting job. More are of no use, because a repository sends one
+/// request at a time.
+fn first_job_notices(state: &ClusterState) -> impl Iterator<Item = Notice> {
+    let first = state.job_outbox.iter().next().map(|(job, _)| *job);
+    let first_of_next_run = |job: &JobId| {
+        let next_run = RunId(job.run.0.checked_add(1)?);
+        state.job_outbox.range(JobId { run: next_run, index: 0 }..).next().map(|(job, _)| *job)
+    };
+    std::iter::successors(first, first_of_next_run).map(Notice::Job)
 }
