@@ -20,11 +20,17 @@ const LIBRARY_DEFAULTS: &str = "openraft=warn,openraft::core::heartbeat=error,op
 const LIBRARY_LIMITS: &str = "ractor_cluster=warn";
 
 /// Maps log targets of earlier releases to their current names, so that existing `log.level` values keep working.
-const MOVED_TARGETS: [(&str, &str); 24] = [
+const MOVED_TARGETS: [(&str, &str); 30] = [
     ("actors", "expansion"),
     ("actors::app", "attempt::node::local_peer"),
     ("actors::attempt", "attempt"),
-    ("actors::queue::notifier", "actors::queue::outbox::notifications"),
+    ("actors::queue::missed_webhooks", "actors::forges::missed_webhooks"),
+    ("actors::queue::notifier", "actors::forges::outbox::notifications"),
+    ("actors::queue::outbox", "actors::forges::outbox"),
+    ("actors::queue::pools", "actors::upkeep::pools"),
+    ("actors::queue::resealing", "actors::upkeep::resealing"),
+    ("actors::queue::retention", "actors::upkeep::retention"),
+    ("actors::queue::supervisor", "actors::leader::supervisor"),
     ("actors::runner::expander", "expansion::delivery"),
     ("actors::runner::report", "attempt::report"),
     ("actors::secrets", "job_context::job_secrets"),
@@ -102,7 +108,8 @@ pub fn directives_for_moved_targets(level: &str) -> Vec<String> {
         for (old, new) in MOVED_TARGETS {
             if let Some(submodule) = path_below(target, old) {
                 repeated.push(format!("{new}{submodule}{rest}"));
-            } else if path_below(old, target).is_some() {
+            } else if path_below(old, target).is_some() && path_below(new, target).is_none() {
+                // A target that still covers the module needs no copy, which would override narrower ones.
                 repeated.push(format!("{new}{rest}"));
             }
         }

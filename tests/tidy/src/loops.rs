@@ -36,7 +36,7 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "raft-store/src/proposer.rs",
     // The checks `quorum`, `nodes`, `workers` and `quarantine` find the outcome.
     "actors/src/gateway/sessions.rs",
-    "actors/src/queue/supervisor.rs",
+    "actors/src/leader/supervisor.rs",
     "crates/jobs/workers/src/hub/links.rs",
     "crates/jobs/workers/src/uplink/mod.rs",
     "raft-store/src/bootstrap.rs",
@@ -50,7 +50,7 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/disk_fitness.rs",
     "raft-store/src/members/hand_over.rs",
     // The module beside it records the result.
-    "actors/src/queue/outbox/mod.rs",
+    "actors/src/forges/outbox/mod.rs",
     "crates/jobs/attempt/src/container_executor/prepared/warm_directory.rs",
 ];
 

@@ -1,4 +1,4 @@
-//! Stands in for the leader's actors, above all `actors/src/queue/pools.rs`. The decisions are the real ones.
+//! Stands in for the leader's actors, above all `actors/src/upkeep/pools.rs`. The decisions are the real ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
