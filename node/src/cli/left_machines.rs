@@ -65,12 +65,15 @@ impl LeftMachines {
             }
         }
         let describe = |(pool, provider, name): (String, String, NodeName)| {
-            let variables =
-                format!("TROUPE_CLUSTER={cluster} TROUPE_POOL={} TROUPE_MACHINE={name}", quote_if_needed(&pool));
+            let variables = format!(
+                "TROUPE_CLUSTER={cluster} TROUPE_POOL={} TROUPE_MACHINE={name}",
+                quote_if_needed(&pool)
+            );
             let delete = match providers.by_name.get(&provider) {
                 Some(Provider::Command { program, arguments }) => {
-                    let words =
-                        Vec::from_iter([program].into_iter().chain(arguments).map(|word| quote_if_needed(word)));
+                    let words = Vec::from_iter(
+                        [program].into_iter().chain(arguments).map(|word| quote_if_needed(word)),
+                    );
                     Some(format!("{variables} {} delete", words.join(" ")))
                 }
                 Some(Provider::Webhook { .. }) | None => None,

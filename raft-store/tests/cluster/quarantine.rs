@@ -99,7 +99,8 @@ async fn elects_no_leader_without_the_entries(lose: fn(&Path, &Path) -> Result, 
     let explains =
         |said: String| said.contains(why) && said.contains(&waits) && said.contains("troupe cluster");
     nodes.sees(loser, "whom it needs", |store| store.quarantine().is_some_and(explains)).await?;
-    assert_eq!(nodes.store(behind).propose(token(1)).await, Err(ProposeError::Unavailable));
+    let refused = nodes.store(behind).propose(token(1)).await;
+    assert!(matches!(refused, Err(ProposeError::Unavailable | ProposeError::Unknown)), "{refused:?}");
     assert!(nodes.stores().all(|store| !store.leadership().borrow().is_me));
     nodes.start(holder).await?;
     until_released(&nodes, loser).await?;

@@ -120,8 +120,7 @@ impl MissedWebhooks {
             let path = format!("{}?per_page={}{position}", log.path, log.endpoints.page_size);
             let reply = api.send_keeping_response(Call::get(&purpose, &path)).await?;
             history.add_page(&reply.body);
-            let is_far_enough =
-                history.try_id_range().is_none_or(|(oldest, _)| oldest <= self.checked_up_to);
+            let is_far_enough = history.try_id_range().is_none_or(|(oldest, _)| oldest <= self.checked_up_to);
             match reply.head.link.as_deref().and_then(next_page) {
                 Some(next) if !is_far_enough => position = format!("&{next}"),
                 _ => break,
