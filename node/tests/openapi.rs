@@ -35,7 +35,7 @@ fn names_in(path: &str) -> BTreeSet<&str> {
 async fn the_document_is_valid_and_complete() {
     let node = Alone::start().await;
     let description = Description::of(&node).await;
-    let document = &description.0;
+    let document = &description.document;
     assert_eq!(document["openapi"], "3.1.0");
     // Every reference has a target, and every definition is used.
     let mut used = BTreeSet::new();
@@ -64,7 +64,7 @@ async fn the_document_is_valid_and_complete() {
 }
 
 fn check_operation(description: &Description, operation: &Operation) {
-    let document = &description.0;
+    let document = &description.document;
     let name = operation.name();
     let about = &operation.about;
     let filled = |value: &Value| value.as_str().is_some_and(|text| !text.is_empty());
@@ -103,7 +103,7 @@ fn check_operation(description: &Description, operation: &Operation) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copy_in_docs_is_fresh() {
     let node = Alone::start().await;
-    let Description(document) = Description::of(&node).await;
+    let document = Description::of(&node).await.document;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/openapi.json");
     let stored =
         std::fs::read_to_string(&path).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());

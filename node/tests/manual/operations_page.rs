@@ -71,7 +71,7 @@ fn operation_section(description: &Description, operation: &Operation) -> String
 
 fn error_section(description: &Description) -> String {
     let mut section = "\n## Error codes\n\n| code | status | meaning |\n|---|---|---|\n".to_owned();
-    for variant in description.0["components"]["schemas"]["Code"]["oneOf"].as_array().unwrap() {
+    for variant in description.document["components"]["schemas"]["Code"]["oneOf"].as_array().unwrap() {
         let code: Code = serde_json::from_value(variant["const"].clone()).unwrap();
         let name = format!("`{}`", code.name());
         section += &table_row(&[&name, code.status().as_str(), text(&variant["description"])]);
@@ -81,10 +81,11 @@ fn error_section(description: &Description) -> String {
 
 #[test]
 fn page_of_operations_is_current() {
-    let description = Description(serde_json::from_str(include_str!("../../../docs/openapi.json")).unwrap());
+    let description =
+        Description::new(serde_json::from_str(include_str!("../../../docs/openapi.json")).unwrap());
     let operations = description.operations();
     let mut page = HEADER.to_owned();
-    for tag in description.0["tags"].as_array().unwrap() {
+    for tag in description.document["tags"].as_array().unwrap() {
         let (initial, rest) = text(&tag["name"]).split_at(1);
         page += &format!("\n## {}{rest}\n\n{}\n", initial.to_uppercase(), text(&tag["description"]));
         for operation in operations.iter().filter(|operation| operation.about["tags"][0] == tag["name"]) {

@@ -1,6 +1,10 @@
 //! Reads a node's API description and compares it with the node's answers.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use jsonschema::Validator;
+use parking_lot::Mutex;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Map, Value, json};
 
@@ -10,7 +14,11 @@ use crate::support::Alone;
 pub const METHODS: [&str; 7] = ["get", "put", "post", "delete", "patch", "head", "options"];
 
 /// `/v1/openapi.json` as a node returns it.
-pub struct Description(pub Value);
+pub struct Description {
+    pub document: Value,
+    /// By the text of their schema. Building one takes far longer than a request.
+    validators: Mutex<HashMap<String, Arc<Validator>>>,
+}
 
 /// An operation from the description.
 #[derive(Debug, Clone)]
@@ -55,18 +63,22 @@ impl Operation {
 
 impl Description {
     /// Fetches the description without a token.
+    pub fn new(document: Value) -> Self {
+        Self { document, validators: Mutex::default() }
+    }
+
     pub async fn of(node: &Alone) -> Self {
         let answer = node.http.get(node.url("/v1/openapi.json")).send().await.unwrap();
         assert_eq!(
             (answer.status(), &answer.headers()["content-type"]),
             (reqwest::StatusCode::OK, &reqwest::header::HeaderValue::from_static("application/json"))
         );
-        Self(answer.json().await.unwrap())
+        Self::new(answer.json().await.unwrap())
     }
 
     pub fn operations(&self) -> Vec<Operation> {
         let mut all = Vec::new();
-        for (path, item) in self.0["paths"].as_object().unwrap() {
+        for (path, item) in self.document["paths"].as_object().unwrap() {
             for (method, about) in item.as_object().unwrap().iter().filter(|(key, _)| *key != "parameters") {
                 assert!(METHODS.contains(&method.as_str()), "{path}: {method}");
                 let of = |value: &Value| value["parameters"].as_array().cloned().unwrap_or_default();
@@ -95,15 +107,22 @@ impl Description {
     pub fn resolve<'a>(&'a self, value: &'a Value) -> &'a Value {
         match value["$ref"].as_str() {
             Some(target) => {
-                self.0.pointer(target.trim_start_matches('#')).unwrap_or_else(|| panic!("{target}"))
+                self.document.pointer(target.trim_start_matches('#')).unwrap_or_else(|| panic!("{target}"))
             }
             None => value,
         }
     }
 
     /// A validator for a schema of the document. It refuses fields that are not described.
-    pub fn validator(&self, schema: &Value) -> Validator {
-        let mut schemas: Map<String, Value> = self.0["components"]["schemas"].as_object().unwrap().clone();
+    pub fn validator(&self, schema: &Value) -> Arc<Validator> {
+        let mut validators = self.validators.lock();
+        let known = validators.entry(schema.to_string());
+        Arc::clone(known.or_insert_with(|| Arc::new(self.build_validator(schema))))
+    }
+
+    fn build_validator(&self, schema: &Value) -> Validator {
+        let mut schemas: Map<String, Value> =
+            self.document["components"]["schemas"].as_object().unwrap().clone();
         for schema in schemas.values_mut().filter(|schema| schema["properties"].is_object()) {
             schema["additionalProperties"] = json!(false);
         }

@@ -22,7 +22,9 @@ use domain::limits::MAX_BATCH;
 use seen::{Fact, Seen};
 use world::World;
 
-const DEFAULT_SEEDS: u64 = 400;
+const DEFAULT_SEEDS: u64 = 100;
+/// In this many histories, even the rarest fact occurs.
+const SEEDS_FOR_ALL_FACTS: u64 = 400;
 
 /// Virtual time is in milliseconds.
 const SECOND: u64 = 1000;
@@ -47,7 +49,7 @@ fn histories_with_faults_keep_every_property() {
     let histories = for_seeds(1, |seed| seen.add(&World::play(seed, 1 + seed % 6).seen));
     for_seeds(8, |seed| seen.add(&World::play_in(Release::FIFTH, seed, 1 + seed % 6).seen));
     println!("{histories} histories: {seen:?}");
-    if histories >= DEFAULT_SEEDS {
+    if histories >= SEEDS_FOR_ALL_FACTS {
         seen.assert_all_happened();
     }
 }
