@@ -1,9 +1,9 @@
 //! What crates and modules must never name: the "Never" list of `docs/internals/architecture.md`.
 
+use crate::patterns::regex;
 use crate::source::{code_only, line_of, without_tests};
 use crate::tree::File;
 use crate::violation::Violation;
-use regex::Regex;
 
 /// Names that some crates must not use outside tests.
 struct Never {
@@ -205,7 +205,7 @@ pub fn homes(file: &File) -> Vec<Violation> {
 }
 
 fn matches(file: &File, code: &str, pattern: &str, why: &str) -> Vec<Violation> {
-    let pattern = Regex::new(pattern).expect("the patterns of this file are tested");
+    let pattern = regex(pattern);
     let violation = |m: regex::Match<'_>| {
         let words: Vec<_> = m.as_str().split_whitespace().collect();
         Violation::new(&file.path, line_of(code, m.start()), format!("names `{}`: {why}", words.join(" ")))

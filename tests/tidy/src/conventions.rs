@@ -1,10 +1,9 @@
 //! Code patterns that CONTRIBUTING.md forbids and the compiler accepts.
 
+use crate::patterns::regex;
 use crate::source::{code_only, line_of};
 use crate::tree::File;
 use crate::violation::Violation;
-use regex::Regex;
-use std::sync::LazyLock;
 
 const BANNED: &[(&str, &str)] = &[
     (
@@ -16,9 +15,6 @@ const BANNED: &[(&str, &str)] = &[
         "give this error its own variant, so that callers can recognize it",
     ),
 ];
-
-static TUPLE_BINDING: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\blet\s+\([^=;]+\)\s*=\s*\(").expect("a constant pattern"));
 
 /// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
 const KNOW_FORKS: [&str; 4] = [
@@ -40,7 +36,7 @@ pub fn habits(file: &File) -> Vec<Violation> {
     let code = code_only(&file.text);
     let mut found = Vec::new();
     for (pattern, why) in BANNED {
-        let pattern = Regex::new(pattern).expect("the patterns of this file are tested");
+        let pattern = regex(pattern);
         for m in pattern.find_iter(&code) {
             found.push(Violation::new(
                 &file.path,
@@ -70,8 +66,8 @@ pub fn tuple_bindings(file: &File) -> Vec<Violation> {
     }
 
     let code = code_only(&file.text);
-    let starts = TUPLE_BINDING.find_iter(&code);
-    let bindings = starts.filter(|start| is_whole_value(&code[start.end()..]));
+    let pattern = regex(r"\blet\s+\([^=;]+\)\s*=\s*\(");
+    let bindings = pattern.find_iter(&code).filter(|start| is_whole_value(&code[start.end()..]));
 
     let why = "binds several values at once: give each its own `let`";
     bindings.map(|start| Violation::new(&file.path, line_of(&code, start.start()), why)).collect()

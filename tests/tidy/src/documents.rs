@@ -1,11 +1,11 @@
 //! Checks documents: links, anchors and paths must exist, pages must be short, and decisions must have unique
 //! numbers.
 
+use crate::patterns::regex;
 use crate::skips::SKIPS;
 use crate::source::line_of;
 use crate::tree::File;
 use crate::violation::Violation;
-use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DECISIONS: &str = "docs/adr/";
@@ -54,8 +54,8 @@ pub fn links(files: &[File]) -> Vec<Violation> {
 
 /// Every decision must have a unique number, a title and a status, and every decision that is mentioned must exist.
 pub fn decisions(files: &[File]) -> Vec<Violation> {
-    let name = Regex::new(r"^(\d{4})-[a-z0-9-]+\.md$").expect("a constant pattern");
-    let mention = Regex::new(r"docs/adr/(\d{4})\b").expect("a constant pattern");
+    let name = regex(r"^(\d{4})-[a-z0-9-]+\.md$");
+    let mention = regex(r"docs/adr/(\d{4})\b");
     let mut numbers: BTreeMap<&str, &str> = BTreeMap::new();
     let mut found = Vec::new();
     for file in files {
@@ -93,8 +93,8 @@ pub fn decisions(files: &[File]) -> Vec<Violation> {
 
 /// Reports tests that a document or the list of skipped tests names as `path/to/file.rs::name` but that do not exist.
 pub fn tests(files: &[File]) -> Vec<Violation> {
-    let quoted = Regex::new(r"`([\w/.-]+\.rs)::(\w+)`").expect("a constant pattern");
-    let bare = Regex::new(r"([\w/.-]+\.rs)::(\w+)").expect("a constant pattern");
+    let quoted = regex(r"`([\w/.-]+\.rs)::(\w+)`");
+    let bare = regex(r"([\w/.-]+\.rs)::(\w+)");
     let texts: BTreeMap<&str, &str> = files.iter().map(|f| (f.path.as_str(), f.text.as_str())).collect();
     let mut found = Vec::new();
     for file in files.iter().filter(|f| is_markdown(f) || f.path == SKIPS) {
@@ -116,7 +116,7 @@ pub fn tests(files: &[File]) -> Vec<Violation> {
 
 /// Reports rows in the table of promises whose test does not exist. `scripts/test.sh` would leave them out silently.
 pub fn promises(files: &[File]) -> Vec<Violation> {
-    let row = Regex::new(r"(?m)^\|.*\| `([\w-]+)` \| `(?:(\w+)::)?(\w+)` \|$").expect("a constant pattern");
+    let row = regex(r"(?m)^\|.*\| `([\w-]+)` \| `(?:(\w+)::)?(\w+)` \|$");
     let text = files.iter().find(|file| file.path == PROMISES).map_or("", |file| &file.text);
     if !text.contains("\n## Promises\n") || !row.is_match(text) {
         return vec![Violation::new(PROMISES, 0, "has no table of promises")];
@@ -139,8 +139,7 @@ pub fn promises(files: &[File]) -> Vec<Violation> {
 /// Reports scripts and other paths of this repository that the manual names but that do not exist.
 pub fn paths(files: &[File]) -> Vec<Violation> {
     let roots = r"\.ci|\.config|actors|config|crates|docs|node|raft-store|scripts|tests";
-    let pattern =
-        Regex::new(&format!(r"(?m)(?:^|[\s`<=])((?:{roots})/[\w./-]*)")).expect("a constant pattern");
+    let pattern = regex(&format!(r"(?m)(?:^|[\s`<=])((?:{roots})/[\w./-]*)"));
     let known = paths_and_folders(files);
     let mut found = Vec::new();
     for file in files.iter().filter(|f| is_manual(f)) {
@@ -185,9 +184,8 @@ fn paths_and_folders(files: &[File]) -> BTreeSet<&str> {
 
 /// Returns line and target of every relative link outside code, both inline links and references.
 fn targets(text: &str) -> Vec<(usize, String)> {
-    let pattern = Regex::new(r#"\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)|^\s*\[[^\]]+\]:\s+(\S+)"#)
-        .expect("a constant pattern");
-    let scheme = Regex::new(r"^([a-z][a-z0-9+.-]*:|//)").expect("a constant pattern");
+    let pattern = regex(r#"\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)|^\s*\[[^\]]+\]:\s+(\S+)"#);
+    let scheme = regex(r"^([a-z][a-z0-9+.-]*:|//)");
     let mut found = Vec::new();
     for (line, words) in prose(text) {
         for captures in pattern.captures_iter(&words) {
@@ -202,7 +200,7 @@ fn targets(text: &str) -> Vec<(usize, String)> {
 
 /// Returns the numbered lines of Markdown without fenced blocks and without text between backticks.
 fn prose(text: &str) -> Vec<(usize, String)> {
-    let code = Regex::new("`[^`]*`").expect("a constant pattern");
+    let code = regex("`[^`]*`");
     let mut fenced = false;
     let mut lines = Vec::new();
     for (number, line) in text.lines().enumerate() {

@@ -11,6 +11,7 @@ pub mod documents;
 pub mod loops;
 pub mod manifests;
 pub mod modules;
+mod patterns;
 pub mod skips;
 pub mod source;
 pub mod texts;

@@ -1,7 +1,6 @@
 //! Finds background loops whose errors would stay out of health.
 
-use regex::Regex;
-
+use crate::patterns::regex;
 use crate::source::{code_only, line_of, without_tests};
 use crate::tree::File;
 use crate::violation::Violation;
@@ -67,8 +66,7 @@ pub fn unreported(file: &File) -> Vec<Violation> {
     if !repeats || has_any(&["(Task::", " Task::", ": Task;"]) {
         return Vec::new();
     }
-    let logged_error =
-        Regex::new(r"\b(debug|info|warn|error)!\([^;)]*\b(error|why)\b").expect("the pattern is tested");
+    let logged_error = regex(r"\b(debug|info|warn|error)!\([^;)]*\b(error|why)\b");
     let what =
         "record this error on the node's `TaskBoard`, or say in tests/tidy/src/loops.rs who learns of it";
     Vec::from_iter(

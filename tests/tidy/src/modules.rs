@@ -1,6 +1,7 @@
 //! Every module must say what it is for, and must not be too long. Every file of tests must run.
 
-use crate::source::{code_only, without_tests};
+use crate::patterns::regex;
+use crate::source::{code_only, line_of, without_tests};
 use crate::tree::File;
 use crate::violation::Violation;
 
@@ -52,6 +53,28 @@ pub fn unlisted_tests(files: &[File]) -> Vec<Violation> {
     files.iter().filter_map(unlisted).collect()
 }
 
+/// Large crates have no binary of unit tests, because it would compile them a second time. A test in their `src`
+/// would never run.
+pub fn tests_without_a_binary(files: &[File]) -> Vec<Violation> {
+    let lacks_unit_tests = |manifest: &&File| {
+        let table = manifest.text.parse::<toml::Table>().unwrap_or_default();
+        table.get("lib").and_then(|lib| lib.get("test")?.as_bool()) == Some(false)
+    };
+    let manifests = files.iter().filter(|file| file.path.ends_with("/Cargo.toml"));
+    let folders = manifests.filter(lacks_unit_tests).map(|manifest| format!("{}/src/", manifest.krate()));
+    let folders = Vec::from_iter(folders);
+
+    let mut found = Vec::new();
+    for file in files.iter().filter(|file| folders.iter().any(|folder| file.path.starts_with(folder))) {
+        let code = code_only(&file.text);
+        if let Some(test) = regex(r"#\[(tokio::)?test\b|#\[cfg\(test\)\]").find(&code) {
+            let what = format!("has test code that never runs: move it to {}/tests/", file.krate());
+            found.push(Violation::new(&file.path, line_of(&code, test.start()), what));
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +86,18 @@ mod tests {
         };
         assert_eq!([with("a/tests/c.rs"), with("a/tests/c/mod.rs"), with("a/tests/c/main.rs")], [1, 1, 1]);
         assert_eq!([with("a/tests/b.rs"), with("a/tests/b/c.rs"), with("other/tests/c.rs")], [0, 0, 0]);
+    }
+
+    #[test]
+    fn unit_test_of_a_crate_without_their_binary_is_reported() {
+        let count = |manifest, path| {
+            let files = [File::sample("node/Cargo.toml", manifest), File::sample(path, "#[tokio::test]")];
+            tests_without_a_binary(&files).len()
+        };
+
+        assert_eq!(count("[lib]\ntest = false", "node/src/a.rs"), 1);
+        assert_eq!(count("[lib]\ntest = false", "node/tests/a.rs"), 0);
+        assert_eq!(count("[lib]\ndoctest = false", "node/src/a.rs"), 0);
     }
 
     #[test]

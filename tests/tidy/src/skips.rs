@@ -1,41 +1,36 @@
 //! Finds tests that pass without having checked anything, because they skip themselves.
 
-use std::sync::LazyLock;
-
+use crate::patterns::regex;
 use crate::source::{code_only, line_of};
 use crate::tree::File;
 use crate::violation::Violation;
-use regex::Regex;
 
 /// The only list of tests that may be left out.
 pub const SKIPS: &str = "scripts/lib/skips.sh";
 
-static MESSAGE: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r#"\be?print(ln)?!\(\s*"(?i:skip|not run|not looked at)"#));
-static TEST: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?ms)^#\[(tokio::)?test\b.*?^\}"));
+const MESSAGE: &str = r#"\be?print(ln)?!\(\s*"(?i:skip|not run|not looked at)"#;
+const TEST: &str = r"(?ms)^#\[(tokio::)?test\b.*?^\}";
 /// Only the test's own statements count: deeper ones may belong to closures and loops.
-static EARLY_RETURN: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"(?m)^    (let [^;]*else|if [^\n]*) \{\s*(e?println![^;]*;\s*)?return( Ok\(\(\)\))?;?\s*\}")
-});
-
-fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("the patterns of this file are tested")
-}
+const EARLY_RETURN: &str =
+    r"(?m)^    (let [^;]*else|if [^\n]*) \{\s*(e?println![^;]*;\s*)?return( Ok\(\(\)\))?;?\s*\}";
 
 /// Reports messages that announce a skip, and early returns that end a test as passed.
 pub fn self_skips(file: &File) -> Vec<Violation> {
-    if !file.is_rust() || !(file.text.contains("return") || MESSAGE.is_match(&file.text)) {
+    let message = regex(MESSAGE);
+    if !file.is_rust() || !(file.text.contains("return") || message.is_match(&file.text)) {
         return Vec::new();
     }
     let code = code_only(&file.text);
     let is_code = |line: usize| code.lines().nth(line - 1).is_some_and(|line| line.contains("print"));
 
-    let messages = MESSAGE.find_iter(&file.text).map(|found| line_of(&file.text, found.start()));
+    let messages = message.find_iter(&file.text).map(|found| line_of(&file.text, found.start()));
     let mut lines: Vec<usize> = messages.filter(|line| is_code(*line)).collect();
 
-    for body in TEST.find_iter(&code) {
+    for body in regex(TEST).find_iter(&code) {
         lines.extend(
-            EARLY_RETURN.find_iter(body.as_str()).map(|found| line_of(&code, body.start() + found.start())),
+            regex(EARLY_RETURN)
+                .find_iter(body.as_str())
+                .map(|found| line_of(&code, body.start() + found.start())),
         );
     }
     let advice = format!(

@@ -2,10 +2,10 @@
 //!
 //! This file assembles the words with `concat!`, so that it does not contain them either.
 
+use crate::patterns::regex;
 use crate::source::line_of;
 use crate::tree::File;
 use crate::violation::Violation;
-use regex::Regex;
 
 /// Servers of packages and images. Each machine's configuration decides which one to use, never this
 /// repository.
@@ -66,7 +66,7 @@ pub fn machine_paths(file: &File) -> Vec<Violation> {
 
 /// Reports markers of unfinished work in comments and macros. Unfinished work belongs in an issue.
 pub fn unfinished_work(file: &File) -> Vec<Violation> {
-    let pattern = Regex::new(UNFINISHED_WORK).expect("the pattern of this file is tested");
+    let pattern = regex(UNFINISHED_WORK);
     let violation = |m: regex::Match<'_>| {
         let what = format!("contains {}: do it now, or open an issue", m.as_str());
         Violation::new(&file.path, line_of(&file.text, m.start()), what)

@@ -27,6 +27,7 @@ fn files_are_short() {
 #[test]
 fn every_file_of_tests_runs() {
     check(modules::unlisted_tests);
+    check(modules::tests_without_a_binary);
 }
 
 #[test]
