@@ -4,7 +4,7 @@
 #   scripts/cross-build.sh PLATFORM PACKAGE PROGRAM [OPTION OF CARGO]...
 #
 # PLATFORM is linux-x64, linux-arm64, windows-x64, macos-arm64, macos-x64 or freebsd-x64. The profile is `portable`.
-# The package `node` is only for Linux. It gets the profile `release-lto`, and runs with glibc 2.28 or newer.
+# The package `node` is only for Linux. It gets the profile `dist`, and runs with glibc 2.28 or newer.
 # Installs the linkers that are missing. If rustup cannot add the standard library of the target, it is compiled
 # from its source, which comes from conda-forge.
 #
@@ -77,12 +77,12 @@ choose_c_library() {
     if [[ $1 == node ]]; then
         local linker=CARGO_TARGET_${TARGET//-/_}_LINKER
         linker=${linker^^}
-        export TROUPE_INIT_LINKER=${!linker:-cc} CARGO_PROFILE_RELEASE_LTO_STRIP=symbols
+        export TROUPE_INIT_LINKER=${!linker:-cc} CARGO_PROFILE_DIST_STRIP=symbols
         # cargo-zigbuild would keep a linker that is already set.
         unset "$linker"
         use_zig
         skip_unused_library
-        PROFILE=release-lto GLIBC=.$OLDEST_GLIBC
+        PROFILE=dist GLIBC=.$OLDEST_GLIBC
     else
         export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static"
     fi

@@ -10,7 +10,7 @@
 #             packages, without an image registry
 #   files     the binary, and the image as a file. Needs no Docker
 #   release   deb, image and files, and beside them the agents, the command line for macOS and Windows, and
-#             their SHA256SUMS. Compiles with the profile `release-lto`, which takes much longer
+#             their SHA256SUMS. Compiles with the profile `dist`, which takes much longer
 #   --agents  also builds and packs the agents for other systems
 #
 # Installs missing tools (Debian packages with apt-get), but not Rust or Docker.
@@ -349,7 +349,7 @@ main() {
         esac
     done
     set -- "${kinds[@]:-deb}"
-    if [[ " $* " == *" release "* && -z ${TROUPE_BIN:-} ]]; then PROFILE=release-lto BUILDS_OTHER_SYSTEMS=true; fi
+    if [[ " $* " == *" release "* && -z ${TROUPE_BIN:-} ]]; then PROFILE=dist BUILDS_OTHER_SYSTEMS=true; fi
 
     [[ $ARCH == "$HOST_ARCH" || -n ${TROUPE_BIN:-} ]] || die "cannot pack for $ARCH without TROUPE_BIN" \
         "to do: build it with scripts/cross-build.sh linux-${ARCH/amd64/x64} node troupe"

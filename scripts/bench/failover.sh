@@ -31,8 +31,8 @@ build() {
     if [[ -z $TROUPE ]]; then
         find_rust
         target=$(cargo metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
-        cargo build --release --locked -p node
-        TROUPE=$target/release/troupe
+        cargo build --profile dist --locked -p node
+        TROUPE=$target/dist/troupe
     fi
 }
 

@@ -19,7 +19,7 @@ source "$ROOT/scripts/lib/common.sh"
 
 find_rust
 if [[ -z ${TROUPE_BIN:-} ]]; then
-    cargo build --quiet --release --manifest-path "$ROOT/Cargo.toml" -p node
-    export TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/release/troupe
+    cargo build --quiet --profile dist --manifest-path "$ROOT/Cargo.toml" -p node
+    export TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/dist/troupe
 fi
-exec cargo run --quiet --release --manifest-path "$ROOT/Cargo.toml" -p aging -- "$@"
+exec cargo run --quiet --profile dist --manifest-path "$ROOT/Cargo.toml" -p aging -- "$@"

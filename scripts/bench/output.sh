@@ -219,8 +219,8 @@ main() {
     for part; do declare -F "bench_$part" >/dev/null || { usage && return 2; }; done
     mapfile -t packages < <(missing_packages git:git curl:curl jq:jq openssl:openssl zstd:zstd)
     install_packages "${packages[@]}"
-    [[ -n ${TROUPE_BIN:-} ]] || { find_rust && cargo build --release --locked -p node; }
-    TROUPE=$(realpath "${TROUPE_BIN:-${CARGO_TARGET_DIR:-target}/release/troupe}")
+    [[ -n ${TROUPE_BIN:-} ]] || { find_rust && cargo build --profile dist --locked -p node; }
+    TROUPE=$(realpath "${TROUPE_BIN:-${CARGO_TARGET_DIR:-target}/dist/troupe}")
     scripts/dev/docker-up.sh && scripts/base-image.sh
     rm -rf "$BENCH"
     trap clean_up EXIT

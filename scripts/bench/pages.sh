@@ -17,7 +17,7 @@ source scripts/lib/common.sh
 find_rust
 on_path chromedriver || install_packages chromium chromium-driver
 if [[ -z ${TROUPE_BIN:-} ]]; then
-    cargo build --quiet --release -p node
-    export TROUPE_BIN=${CARGO_TARGET_DIR:-target}/release/troupe
+    cargo build --quiet --profile dist -p node
+    export TROUPE_BIN=${CARGO_TARGET_DIR:-target}/dist/troupe
 fi
 exec cargo run --quiet -p chaos --bin browse -- bench "$@"

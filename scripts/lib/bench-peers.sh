@@ -29,8 +29,8 @@ build() {
     [[ -n $TROUPE && -n $PEERS ]] || find_rust
     target=$(cargo metadata --no-deps --format-version 1 | jq -r .target_directory)
     if [[ -z $TROUPE ]]; then
-        cargo build --release --locked -p node
-        TROUPE=$target/release/troupe
+        cargo build --profile dist --locked -p node
+        TROUPE=$target/dist/troupe
     fi
     if [[ -z $PEERS ]]; then
         cargo build --release --locked --manifest-path scripts/bench/peers/Cargo.toml --target-dir "$target/peers"

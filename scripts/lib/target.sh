@@ -10,8 +10,14 @@
 # includes the dev-dependencies' features; there are no examples.
 readonly SHARED_BUILD=(--locked --workspace --examples --bin troupe)
 
-# Incremental compilation, which is cargo's default, pays off only where the code is edited.
-[[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# Succeeds if somebody works on this clone: it has a changed Rust file, or cargo has compiled it incrementally.
+is_being_edited() {
+    compgen -G "${CARGO_TARGET_DIR:-target}/debug/incremental/*" >/dev/null ||
+        [[ -n $(git status --porcelain -- '*.rs' 2>/dev/null) ]]
+}
+
+# Incremental compilation is cargo's default. It makes a first build much slower, and pays off only after an edit.
+is_being_edited || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # Builds TROUPE_BIN unless it is set, and makes its path absolute. Needs common.sh and ROOT.
 find_binary() {
