@@ -20,8 +20,9 @@ source scripts/lib/common.sh
 source scripts/lib/target.sh
 
 readonly PARTS=(
+    "rest           the suites that .ci/run leaves out, and its simulations with more seeds"
     "alerts         the alert rules in Prometheus, until they fire"
-    "slow           the tests that .ci/run leaves out"
+    "slow           the tests that no suite has, because they repeat a shorter one or measure"
     "worker         what jobs do, on a worker"
     "agent          what jobs do, through the agent and an sshd"
     "systems        jobs under Wine, on arm64 and in QEMU; the agents of all systems"
@@ -65,6 +66,16 @@ readonly PARTS=(
 
 # Uses the build of scripts/test.sh. `cargo test -p` would compile the libraries again, with fewer features.
 run_without_time_limit() { cargo nextest run --workspace --profile long --no-capture -E "$1"; }
+
+# The simulations check that every kind of event has occurred only if they get enough seeds.
+run_the_rest() {
+    local status=0
+    scripts/test.sh --system || status=1
+    scripts/test.sh --old-runs || status=1
+    TROUPE_SIM_SEEDS=1000 scripts/test.sh --quick -E 'package(rules) and test(/^simulation::random_/)' || status=1
+    TROUPE_SIM_SEEDS=400 scripts/test.sh --quick -E 'package(rules) and test(/^(scheduling|simulation::fleet)::/)' || status=1
+    return "$status"
+}
 
 run_on_worker() {
     TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
@@ -138,6 +149,7 @@ run_soak() {
 
 run_part() {
     case $1 in
+    rest) run_the_rest ;;
     alerts) TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)' ;;
     slow) scripts/test.sh --ignore-default-filter -E 'not default()' ;;
     worker) run_on_worker ;;
@@ -152,8 +164,8 @@ run_part() {
     state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules simulation:: -- --nocapture ;;
     scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules scheduling:: -- --nocapture --test-threads 1 ;;
     memory) TROUPE_ROUNDS=$((SEEDS / 50 + 1)) run_without_time_limit 'package(memory)' ;;
-    simulation) cargo run -p simulation --profile release-lto -- --seeds "$SEEDS" ;;
-    planted-bugs) cargo run -p simulation --profile release-lto --features planted-bugs -- --bug all --seeds 200 ;;
+    simulation) cargo run -p simulation --profile dist -- --seeds "$SEEDS" ;;
+    planted-bugs) cargo run -p simulation --profile dist --features planted-bugs -- --bug all --seeds 200 ;;
     docker | podman) run_on_engine "$1" ;;
     network) test_network local ;;
     network-docker | network-podman) test_network "${1#network-}" ;;

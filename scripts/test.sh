@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
 # Runs a suite of tests. Needs only the base system and Rust.
 #
-#   scripts/test.sh                the quick tests, and one with real containers or processes for each promise
-#   scripts/test.sh --quick        the tests that need neither Docker nor root
-#   scripts/test.sh --system       the other tests with Docker, real timers or the previous release
+#   scripts/test.sh                the quick tests, and four with real containers and processes
+#   scripts/test.sh --quick        only the quick tests, which need neither Docker nor root
+#   scripts/test.sh --ci           what .ci/run adds: slower tests, a real one for each promise, the data of all releases
+#   scripts/test.sh --system       the other tests with Docker, real timers, compilers or earlier releases
 #   scripts/test.sh --old-runs     the tests of the API and the pages, with every finished run archived at once
 #   scripts/test.sh ARGUMENT...    what these arguments of `cargo nextest run` select, such as -E 'package(forge)'.
 #                                  After a suite, they select within it
 #
-# Installs missing tools: Debian packages with apt-get, cargo-nextest, sccache and Go with micromamba, and axe-core
-# with npm. If the suite needs Docker, starts an engine and builds the local images. Prints how long each phase took.
+# Installs the tools that the suite needs: Debian packages with apt-get, cargo-nextest, sccache and Go with micromamba,
+# and axe-core with npm. If the suite needs Docker, starts an engine and builds the local images. Prints how long each
+# phase took, and writes each test's processor time to target/test-times/SUITE.txt.
 # Does not install Rust: you choose how to install that. scripts/lib/skips.sh lists the tests that are skipped on
 # a machine that cannot run them.
 #
@@ -35,17 +37,22 @@ source scripts/lib/suites.sh
 # Empty if the arguments select the tests.
 SUITE=''
 needs_docker() { [[ $SUITE != quick && $SUITE != old-runs ]]; }
-needs_released_binary() { [[ $SUITE == system || -z $SUITE ]]; }
+needs_more_tools() { [[ $SUITE != quick && $SUITE != standard ]]; }
+needs_everything() { [[ $SUITE == system || -z $SUITE ]]; }
 
 # --- installing and building --------------------------------------------------------------------------------
 
 packages_for_tests() {
-    missing_packages cc:gcc git:git curl:curl busybox:busybox-static promtool:prometheus jq:jq ccache:ccache \
-        openssl:openssl tmux:tmux ip:iproute2 perl:perl ssh:openssh-client sshd:openssh-server git-lfs:git-lfs \
-        node:nodejs npm:npm
-    if needs_docker; then
-        missing_packages docker:docker.io dockerd:docker.io iptables:iptables dpkg-shlibdeps:dpkg-dev strip:binutils \
-            chromium:chromium chromedriver:chromium-driver systemd-analyze:systemd
+    missing_packages cc:gcc git:git curl:curl busybox:busybox-static jq:jq openssl:openssl perl:perl \
+        ssh:openssh-client
+    if needs_docker; then missing_packages docker:docker.io dockerd:docker.io iptables:iptables; fi
+    if needs_more_tools; then
+        missing_packages promtool:prometheus ccache:ccache tmux:tmux ip:iproute2 sshd:openssh-server git-lfs:git-lfs \
+            node:nodejs npm:npm
+    fi
+    if needs_docker && needs_more_tools; then
+        missing_packages dpkg-shlibdeps:dpkg-dev strip:binutils chromium:chromium chromedriver:chromium-driver \
+            systemd-analyze:systemd
     fi
     # gcc only recommends the C headers and libraries, and without them nothing links.
     [[ -e /usr/include/stdlib.h ]] || printf '%s\n' libc6-dev
@@ -80,36 +87,74 @@ disable_prometheus_service() {
     systemctl mask --quiet prometheus.service
 }
 
-install_bucket_servers() { scripts/dev/bucket-server.sh moto && scripts/dev/bucket-server.sh azurite; }
-
 install_missing() {
     local packages
     find_rust
     mapfile -t packages < <(packages_for_tests | sort -u)
-    disable_ssh_service
-    disable_prometheus_service
+    if needs_more_tools; then
+        disable_ssh_service
+        disable_prometheus_service
+    fi
     install_packages "${packages[@]}"
     scripts/dev/cargo-tool.sh nextest
-    # Debian 12 has an sccache without WebDAV, and a Go without GOCACHEPROG.
-    has_sccache || install_from_conda sccache sccache
-    has_go || install_from_conda go 'go-nocgo>=1.24'
-    scripts/dev/axe-core.sh >/dev/null
+
+    if needs_more_tools; then
+        scripts/dev/axe-core.sh >/dev/null
+        scripts/dev/bucket-server.sh moto
+        scripts/dev/bucket-server.sh azurite
+    fi
+
+    if needs_everything; then
+        # Debian 12 has an sccache without WebDAV, and a Go without GOCACHEPROG.
+        has_sccache || install_from_conda sccache sccache
+        has_go || install_from_conda go 'go-nocgo>=1.24'
+    fi
 }
 
 # The cache only saves time, so a failure is not an error.
 take_cached_libraries() { scripts/dev/library-cache.sh take || say "continuing without cached libraries"; }
 cache_libraries() { scripts/dev/library-cache.sh keep || say "continuing without caching the libraries"; }
 
-# Used by the tests of upgrades. The status is 3 if the clone lacks this commit.
+# The tests of upgrades start releases 0.4 and 0.5. The status is 3 if the clone lacks their commits.
 RELEASED_STATUS=0
 build_released() {
-    scripts/dev/released-binary.sh ff9bbf516912985f4313b850b245ea818eea8b7b || RELEASED_STATUS=$?
-    [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
+    local commit
+    for commit in 7b8d41575ba94e331815fa2edf3bbf7a0c002d2b ff9bbf516912985f4313b850b245ea818eea8b7b; do
+        scripts/dev/released-binary.sh "$commit" || RELEASED_STATUS=$?
+        [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]] || return
+    done
 }
 
-bring_docker_up() { scripts/dev/docker-up.sh && scripts/base-image.sh busybox engine registry runner-small sshd; }
+bring_docker_up() {
+    scripts/dev/docker-up.sh
+    scripts/base-image.sh busybox
+    if needs_more_tools; then scripts/base-image.sh engine registry runner-small sshd; fi
+}
+
+# --- running ------------------------------------------------------------------------------------------------
 
 run() { cargo nextest run --workspace --profile ci "$@"; }
+
+# Copies nextest's output, but of the lines about passed tests only one in ten seconds. Each has the count so far.
+thin_out_passes() {
+    local line shown=$SECONDS
+    while IFS= read -r line || [[ -n $line ]]; do
+        if [[ $line == '        PASS ['* ]]; then
+            ((SECONDS - shown >= 10)) || continue
+            shown=$SECONDS
+        fi
+        printf '%s\n' "$line"
+    done
+}
+
+# On a terminal, nextest draws its own progress bar.
+run_with_progress() {
+    if [[ -t 2 ]]; then
+        run "$@"
+    else
+        CARGO_TERM_COLOR=never NEXTEST_STATUS_LEVEL=pass run "$@" 2>&1 | thin_out_passes
+    fi
+}
 
 run_all_but_skipped() {
     local arguments=("$@") name
@@ -117,7 +162,16 @@ run_all_but_skipped() {
     [[ " $* " == *" -- "* ]] || arguments+=(--)
     list_skips
     for name in "${SKIPPED_TESTS[@]}"; do arguments+=(--skip "$name"); done
-    run "${arguments[@]}"
+
+    TIMES_FILE=$(realpath -m "${CARGO_TARGET_DIR:-target}/test-times/${SUITE:-selected}.txt")
+    install -D -m 0644 /dev/null "$TIMES_FILE"
+    TROUPE_TEST_TIMES=$TIMES_FILE run_with_progress "${arguments[@]}"
+}
+
+print_costliest_tests() {
+    [[ -s ${TIMES_FILE:-} ]] || return 0
+    say "these tests took the most processor time; $TIMES_FILE lists all"
+    awk '{ printf "%8.1f s  %s %s\n", $1 + $2, $3, $4 }' "$TIMES_FILE" | sort -rn | sed -n 1,3p
 }
 
 # Sets ARGUMENTS to the given ones, with each of their filters limited to a suite. Arguments: SUITE_FILTER ARGUMENT...
@@ -139,6 +193,7 @@ select_within() {
 
 finish() {
     local status=$? reason
+    print_costliest_tests
     print_times
     for reason in "${SKIP_REASONS[@]}"; do say "$reason"; done
     if [[ $PHASE == finished && $status -eq 0 ]]; then
@@ -158,11 +213,10 @@ main() {
     [[ $SUITE != old-runs ]] || export TROUPE_TEST_OLD_RUNS=1
     trap finish EXIT
     phase "install missing tools" install_missing
-    phase "install bucket servers" install_bucket_servers
     if needs_docker; then phase "docker and base image" bring_docker_up; fi
     phase "use cached libraries" take_cached_libraries
     phase "build the tests" run --no-run "$@"
-    if needs_released_binary; then phase "build released binary" build_released; fi
+    if needs_everything; then phase "build released binaries" build_released; fi
     phase "cache the libraries" cache_libraries
     phase "run the tests" run_all_but_skipped "$@"
     PHASE=finished

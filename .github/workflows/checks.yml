@@ -18,9 +18,6 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-        with:
-          # The tests of upgrades build the previous release's commit.
-          fetch-depth: 0
       - uses: ./.github/actions/rust
       - name: Restore the build cache
         uses: actions/cache@v4

@@ -77,7 +77,7 @@ list_skips() {
         tests/chaos/tests/space.rs::leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues
     skip_unless can_open_many_files "a hard limit of 11,240 open files" \
         tests/chaos/tests/connections.rs::ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds
-    skip_unless has_released_commit "the previous release's commit, which a shallow clone lacks" \
+    skip_unless has_released_commit "the commits of earlier releases, which a shallow clone lacks" \
         tests/chaos/tests/upgrade.rs::builds_continue_during_a_rolling_upgrade_with_one_downgrade \
         tests/chaos/tests/upgrade.rs::old_worker_joins_after_the_agreement_and_gets_the_jobs_of_its_edition \
         tests/chaos/tests/upgrade.rs::scenarios_of_the_previous_release_keep_their_effects \

@@ -12,6 +12,36 @@ readonly SYSTEM_TESTS='(
     or package(node) and test(/^agent_(hosts|jobs)::/)
 )'
 
+# These tests compile with Go or with sccache, which takes long to install and to run.
+readonly COMPILER_TESTS='package(node) and test(/^(compiler_caches::(go_|cargo_|step_that_turns)|toolkit::sccache)/)'
+
+# These tests take seconds each, or need a program that `scripts/test.sh` alone does not install. Most tests of `node`
+# play a story on a whole node, so this names the modules that are quick.
+readonly SLOWER_TESTS='(
+    package(node) and not (
+        test(/^(api|artifacts|bad_ingress|caches|config|events|hooks|manual|members|openapi|secrets|settings|unit)::/)
+        or test(/^(cli|cli_addresses|cli_artifacts|cli_durations|cli_logs|cli_run|doors|own_workflows|slots)::/)
+        or test(/^(editions|interfaces|request_log|web|web_admin|web_log|web_settings)::/)
+    )
+    or package(ledger) or package(verdict) or package(memory)
+    or package(rules) and test(/^scheduling::history_on_5000_nodes/)
+    or package(simulation) and test(=a_seed_is_one_history)
+    or package(actors) and test(/::javascript_action_of_another_repository/)
+    or package(replication) and test(/^buckets::(s3|azure)_/)
+    or package(git) and test(/^checkouts::(ssh_|large_files_are_fetched_with)/)
+    or package(containers) and test(/::job_reaches_other_servers/)
+)'
+
+# What a newcomer sees working with real processes and containers. They need only the image of busybox.
+readonly FIRST_REAL_TESTS='(
+    package(chaos) and test(=failover::build_on_the_leader_survives_the_death_of_the_leader)
+    or package(chaos) and test(=absence::build_outlives_its_only_peer_and_a_deployment_is_not_repeated)
+    or package(node) and test(=docker_setup::second_push_skips_the_set_up_and_sees_the_same)
+    or package(node) and test(=docker_shells::shell_in_a_warm_container_has_the_variables_of_its_job)
+)'
+
+readonly GOLDEN_DATA='package(chaos) and binary(main) and test(/^golden::/)'
+
 # The tests of the API and the pages. Those that are left out read the state directly, or count connections.
 readonly READERS_OF_RUNS='package(node) and (
     test(/^(api|artifacts|deletion|failures|grants|migrate|openapi_answers|provenance|run_api)::/)
@@ -31,10 +61,13 @@ promise_tests() {
 
 # Prints the filter of a suite, or fails if there is no such suite.
 suite_filter() {
+    local quick="not ($SYSTEM_TESTS or $SLOWER_TESTS)" in_ci
+    in_ci="not ($SYSTEM_TESTS or $COMPILER_TESTS) or $GOLDEN_DATA or $(promise_tests)"
     case $1 in
-    quick) echo "not $SYSTEM_TESTS" ;;
-    standard) echo "not $SYSTEM_TESTS or $(promise_tests)" ;;
-    system) echo "$SYSTEM_TESTS and not ($(promise_tests))" ;;
+    quick) echo "$quick" ;;
+    standard) echo "$quick or $FIRST_REAL_TESTS" ;;
+    ci) echo "($in_ci) and not ($quick or $FIRST_REAL_TESTS)" ;;
+    system) echo "not ($in_ci)" ;;
     old-runs) echo "$READERS_OF_RUNS" ;;
     *) return 1 ;;
     esac

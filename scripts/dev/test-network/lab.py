@@ -154,7 +154,7 @@ LOOPBACK = Setup(resolver="127.0.0.1")
 
 
 def case(*setups: Setup, core: Setup | None = None, engines: str = "local docker") -> Callable[[Play], Play]:
-    """Registers a case for each set-up. scripts/test.sh runs the one with `core`."""
+    """Registers a case for each set-up. .ci/run runs the one with `core`."""
 
     def register(play: Play) -> Play:
         CASES.extend(Case(play, setup, engines.split(), setup == core) for setup in setups)

@@ -36,7 +36,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("binary", type=Path)
     parser.add_argument("cases", nargs="*", metavar="TEXT", help="run only the cases whose names contain one of these")
     parser.add_argument("--engine", choices=["local", "docker", "podman"], default="local", help="see with-engine.sh")
-    parser.add_argument("--core", action="store_true", help="run only the cases of scripts/test.sh")
+    parser.add_argument("--core", action="store_true", help="run only the cases of .ci/run")
     parser.add_argument("--list", action="store_true", help="print the names of the cases")
     parser.add_argument("--without-lists", action="store_true", help="set no lists, to see that the cases then fail")
     parser.add_argument("--folder", type=Path, help="create this folder for the logs and the node's data, and keep it")
