@@ -1,6 +1,9 @@
 //! Checks each proposed command against the token of its sender.
 //!
 //! The leader makes this check before it appends a command, whichever node has received the command first.
+//!
+//! The *agreed release* is the release of Troupe that all members support, as the replicated state records
+//! it.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -100,7 +103,8 @@ pub(crate) struct Sender {
     pub address: Option<IpAddr>,
 }
 
-/// A command and its authorisation result: its sender if it needs a token, or a denial.
+/// A command and the result of its check. `Ok` allows the command, and holds the sender to record in the log
+/// entry. It holds None if the command needs no token, or if the cluster's release cannot record a sender.
 pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<Sender>, Denial>);
 
 impl CommandOrigin {

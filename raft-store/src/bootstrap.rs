@@ -3,6 +3,10 @@
 //!
 //! Nothing happens when there are too few or too many nodes, or when one of them already belongs to a
 //! cluster.
+//!
+//! A node is *new* until its Raft is initialised. It finds the others by sending a *probe*, a question about
+//! who they are and whom they see, to its *seeds*: the addresses in its configuration. The nodes that form
+//! the cluster are its *founders*.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -54,12 +58,12 @@ pub(crate) struct Bootstrap {
 /// Forms a cluster with the seeds if this node is new. Returns once the cluster has an id.
 pub(crate) async fn run(bootstrap: Bootstrap) {
     // A node that joined with a token must not form a cluster. It waits for the leader to contact it.
-    let may_found = bootstrap.connector.joined.0.is_none();
+    let has_joined_with_token = bootstrap.connector.joined.0.is_some();
 
     let mut errors = LastError::default();
 
     while !bootstrap.raft.is_initialized().await.unwrap_or(true) {
-        if !may_found {
+        if has_joined_with_token {
             tokio::time::sleep(PROBE_INTERVAL).await;
             continue;
         }
@@ -78,8 +82,8 @@ pub(crate) async fn run(bootstrap: Bootstrap) {
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 
-    bootstrap.record_membership().await;
-    if may_found {
+    bootstrap.mark_data_dir_as_member().await;
+    if !has_joined_with_token {
         bootstrap.commit_cluster_id().await;
     }
 }
@@ -187,7 +191,7 @@ impl Bootstrap {
     }
 
     /// Marks the data directory as a member's, because other nodes now rely on this node's votes and entries.
-    async fn record_membership(&self) {
+    async fn mark_data_dir_as_member(&self) {
         let disk = Arc::clone(&self.disk);
         let data_dir = self.data_dir.clone();
         let mark = move || markers::mark_as_member(&*disk, &data_dir);

@@ -60,7 +60,7 @@ impl ChangeRing {
         let items: Vec<_> = self.changes.range(first..).take(limit).copied().collect();
 
         let gap = (id < self.horizon).then_some(self.horizon);
-        // An empty result still moves the reader past the gap, so that the gap is reported once.
+        // If there are no items, `next` still moves past the gap, so that the gap is reported only once.
         let next = items.last().map_or(id.max(self.horizon), |change| change.id);
         Changes { gap, items, next }
     }

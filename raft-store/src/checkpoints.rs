@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_state::ClusterState;
 use domain::LogIndex;
 
-/// Hashes are kept at multiples of these numbers. A small stride detects divergence quickly; a large stride
-/// allows comparing with nodes that lag behind.
+/// A *stride* is a distance in log entries. For each stride, hashes are kept at the latest indexes that are
+/// multiples of it. A small stride detects divergence quickly; a large one allows comparing with nodes that
+/// lag behind.
 pub const STRIDES: [u64; 3] = [16, 256, 4096];
 pub const KEPT_PER_STRIDE: usize = 3;
 

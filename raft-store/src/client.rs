@@ -85,8 +85,8 @@ impl Client {
         let shutdown = CancellationToken::new();
 
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        let silent = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
-        let (status_sender, statuses) = watch::channel(options.nodes.iter().map(silent).collect());
+        let unanswered = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
+        let (status_sender, statuses) = watch::channel(options.nodes.iter().map(unanswered).collect());
         for (position, addr) in options.nodes.into_iter().enumerate() {
             let poll = poll_node(
                 connector.clone(),
@@ -126,6 +126,8 @@ impl Client {
     /// After [`ProposeError::Unknown`], the command may have been committed. After any other error, it was
     /// not.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
+        // The release only selects the size limit of a command. A client has no state from which to read the
+        // cluster's release, so it uses the first one.
         self.proposals.propose(Some(self.bearer.clone()), command, domain::Release::FIRST).await
     }
 
@@ -195,8 +197,8 @@ fn publish_leader(leadership: &watch::Sender<Leadership>, status: &RaftStatus) {
     });
 }
 
-/// Records a node's answer, and returns whether it differs from the last one. A silent node keeps its applied
-/// index.
+/// Records a node's answer, and returns whether it differs from the last one. If the node did not answer, its
+/// last applied index is kept.
 fn update_status(known: &mut NodeRaftStatus, answer: Option<&RaftStatus>) -> bool {
     let leader = answer.and_then(|status| {
         let (_, address) = status.leader.as_ref()?;

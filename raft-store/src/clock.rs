@@ -1,6 +1,9 @@
 //! The machine's wall clock, and the cluster's time as this node knows it (docs/adr/0053).
 //!
 //! Neither may be used for order or timeouts: those use log indexes and the clock of the runtime.
+//!
+//! The *cluster's time* is the time on which most voters' machines agree. `members::timekeeper` finds it out
+//! at intervals. One such round is a *comparison*, and this node's time is *confirmed* from the first one on.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -63,9 +66,9 @@ impl Reading {
 
 /// The cluster's time, as this node knows it.
 ///
-/// The node compares its clock with the other nodes' at intervals. While the machine's clock agrees with the
-/// last comparison, it is used as it is. Otherwise the time is counted on from that comparison, so a jump of
-/// the machine's clock has no effect until the voters confirm it.
+/// The result of the last comparison is counted on with the runtime's steady clock. While the machine's clock
+/// agrees with that count, the machine's time is returned. Otherwise the count is returned, so a jump of the
+/// machine's clock has no effect until the voters confirm it.
 #[derive(Debug)]
 pub struct ClusterClock {
     machine: SharedClock,
@@ -108,8 +111,8 @@ impl ClusterClock {
     pub fn correct(&self, at: Timestamp) -> Timestamp {
         let Some(error) = self.skew_millis() else { return at };
 
-        // The clock may have jumped after `at` was read. Then `at` is far from what it shows now, and needs
-        // no change.
+        // The machine's clock is wrong now, but `at` may have been read before it jumped. Such a time is
+        // right, and can be recognised because it is far from what the machine's clock shows now.
         let was_read_after_jump = at.0.abs_diff(self.machine_time().0) < error.unsigned_abs() / 2;
         if was_read_after_jump { Timestamp(at.0.saturating_add_signed(-error)) } else { at }
     }

@@ -2,6 +2,9 @@
 //!
 //! A [`Connector`] dials and greets. A [`Connection`] keeps a link to one node: it opens the link when it is
 //! first needed, and drops it after any error.
+//!
+//! The *greeting* is the first message on a link: it says who calls, and whom it wants to reach. A *guest* is
+//! a caller that has a certificate of the cluster's CA, but does not call as a member.
 
 use std::fmt;
 use std::future::Future;
@@ -45,7 +48,8 @@ pub struct Connector {
     pub disk: SharedDisk,
     /// This node's id.
     pub from: u64,
-    /// None for a caller that is not a node's process.
+    /// The random id of this process, which is new at each start. None for a caller that is not a node's
+    /// process.
     pub boot: Option<BootId>,
     pub view: View,
     pub addresses: AddressBook,
@@ -78,6 +82,7 @@ impl Connector {
         };
 
         let dialled = self.transport.dial(addr, name, self.connect_timeout).await;
+        // A member that cannot be reached has not refused the link, so forget any earlier refusal.
         let mut link = dialled.inspect_err(|_| record_refusal(None))?;
         let welcome = self.greet(&mut link, target_id).await?;
         record_refusal(welcome.refused.clone());

@@ -1,8 +1,9 @@
 //! Watches the free bytes and inodes of the disk, and decides which commands still fit.
 //!
 //! When space is low, new work is refused, so that running work can finish. Results and cancels are accepted
-//! even on a full disk, because the log has reserved space for itself. When little of that reserve is left,
-//! they are refused too. The rest of the reserve is kept for votes and purges.
+//! even on a full disk, because the log has a *reserve*: disk space that it has allocated in advance. When
+//! little of the reserve is left, results and cancels are refused too, and the rest is kept for Raft's votes
+//! and for the records that purge old entries.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -55,9 +56,9 @@ impl Space {
 
 struct FreeSpace {
     free: u64,
-    /// Less than `free` if inodes are scarcer than bytes.
+    /// The free bytes that count for `Space`. Less than `free` if inodes will run out before bytes do.
     usable: u64,
-    /// Such a file system needs free space even to write into the log's reserve.
+    /// Whether the file system copies on write, and so needs free space even to write into the log's reserve.
     copies_on_write: bool,
 }
 
@@ -82,6 +83,7 @@ pub(crate) async fn watch(
         let task_disk = SharedDisk::clone(&disk);
         let task_dir = dir.clone();
         let measure = move || FreeSpace::measure(&*task_disk, &task_dir, min_free);
+        // For the node's health: `watch` reports a measurement that hangs, and `record` one that fails.
         let reading = tasks.watch(Task::DiskSpace, blocking(&*disk, measure)).await;
         tasks.record(Task::DiskSpace, &reading);
 

@@ -8,8 +8,9 @@
 //! 3. `network` sends the entry to the other members, whose `server` receives it.
 //! 4. Once a quorum has synced the entry, `state_machine` applies it on every node.
 //!
-//! `bootstrap` forms a new cluster, and `members` changes who belongs to it. `quarantine`, [`recovery`] and
-//! [`backup`] deal with lost data. [`disk`], [`transport`], [`clock`] and [`random`] are the ways to the
+//! `bootstrap` forms a new cluster, and `members` changes who belongs to it. `quarantine` restricts a node
+//! whose log may have lost entries, until it has caught up. [`recovery`] and [`backup`] create a new cluster
+//! from what is left of an old one. [`disk`], [`transport`], [`clock`] and [`random`] are the ways to the
 //! outside, which a simulation replaces.
 
 mod authorization;

@@ -1,9 +1,10 @@
 //! Marker files that distinguish a new node from a member that lost its log and vote. Such a member must not
 //! restart as a new node under its old id, because it could vote twice in one term.
 //!
-//! The founders file lists the nodes with which this node may form a new cluster. It is written before the
-//! list is shown to other nodes, and is never deleted: a node that has voted but has no log yet uses it to
-//! decide whose links to accept. The `member` file exists once the node has a vote or a log.
+//! The *founders* are the nodes with which this node may form a new cluster. Their list is the file `begins`.
+//! It is written before the list is shown to other nodes, and is never deleted: a node that has voted but has
+//! no log yet uses it to decide whose links to accept. The `member` file exists once the node has a vote or a
+//! log.
 
 use std::io;
 use std::path::Path;

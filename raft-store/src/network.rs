@@ -109,6 +109,8 @@ impl Client {
         into_request: fn(VoteRequest<TypeConfig>) -> Request,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // This node is the candidate. It must not be elected if it knows that its log lacks entries, or may
+        // lack them because it is in quarantine after a loss of data.
         if !self.quarantine.may_elect(rpc.last_log_id) {
             return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
         }
@@ -132,6 +134,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let since = Instant::now();
         let is_heartbeat = rpc.entries.is_empty();
+        // Note what the member has acknowledged so far, to find out from its answer whether it has lost
+        // entries.
         let sent = self.peer.acknowledged.on_send(&rpc);
         let previous = rpc.prev_log_id;
 

@@ -136,9 +136,10 @@ pub fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenEr
     let config = Config {
         cluster_name: "troupe".to_owned(),
         heartbeat_interval: millis(timings.heartbeat),
-        // Openraft waits for the leader lease (the maximum below), plus a random time between the minimum and
-        // the maximum. The total is 1 to 1.2 times the configured timeout, so that two nodes rarely start an
-        // election at once.
+        // Before an election, openraft waits for `election_timeout_max`, which it calls the leader's lease,
+        // and then for a random time between the minimum and the maximum. With these fractions, the total is
+        // 1 to 1.2 times the configured timeout. The random part keeps two nodes from starting an election at
+        // once.
         election_timeout_min: millis(timings.election) * 2 / 5,
         election_timeout_max: millis(timings.election) * 3 / 5,
         install_snapshot_timeout: 10_000,

@@ -7,6 +7,9 @@
 //! Callers put commands into a queue, [`Proposals`]. The [`Proposer`] task takes batches from it, and starts
 //! a [`BatchSender`] for each. On the leader, every batch ends in [`write()`], whether it is local or was
 //! forwarded.
+//!
+//! The *agreed release* is the release of Troupe that all members support, as the replicated state records
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,8 +57,8 @@ const GATHER_ROUNDS: usize = 8;
 
 /// The capacity of the proposal queue. Callers wait while it is full.
 pub const MAX_PENDING: usize = 8192;
-/// Retries stop this long before the caller's timeout, so that the caller gets `Unavailable` instead of
-/// `Unknown`.
+/// Retries stop this long before the caller's timeout. That leaves time to tell the caller `Unavailable`,
+/// which means that nothing was changed. A caller that times out by itself must assume `Unknown`.
 const REPLY_MARGIN: Duration = Duration::from_millis(500);
 /// The longest pause before a retry. It is short, because the same leader may become reachable again.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -144,7 +147,7 @@ pub(crate) async fn write(
     let mut admitted = Vec::new();
     // One element for each command: its rejection, or None if it is admitted.
     let mut rejections = Vec::new();
-    let is_current = is_current_leader(raft);
+    let is_up_to_date = is_up_to_date_leader(raft);
 
     {
         let state = &view.current().state;
@@ -156,7 +159,7 @@ pub(crate) async fn write(
                 }
                 // This node's state may be stale, so the refusal may be wrong. `NotLeader` makes the sender
                 // retry.
-                Err(ProposalResult::Denied(_) | ProposalResult::NotYet { .. }) if !is_current => {
+                Err(ProposalResult::Denied(_) | ProposalResult::NotYet { .. }) if !is_up_to_date => {
                     rejections.push(Some(ProposalResult::NotLeader));
                 }
                 Err(answer) => rejections.push(Some(answer)),
@@ -174,7 +177,7 @@ pub(crate) async fn write(
 
 /// Whether this node leads and has applied everything that earlier leaders committed. Only then may it refuse
 /// a command because of its state.
-fn is_current_leader(raft: &RaftHandle) -> bool {
+fn is_up_to_date_leader(raft: &RaftHandle) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let applied_term = now.last_applied.as_ref().map(|last| last.leader_id.term);
@@ -215,7 +218,8 @@ async fn append(
         return Vec::new();
     }
 
-    // A node that has just started must not date entries by its own clock alone.
+    // A node that has just started must not date entries by its own clock alone, so wait until it has
+    // compared its clock with the other voters'. If that takes too long, `NotLeader` makes the sender retry.
     if clock.confirmed_time().is_none()
         && tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed()).await.is_err()
     {
@@ -417,7 +421,8 @@ impl BatchSender {
             _ => Connection::new(self.connector.clone(), leader, address),
         };
 
-        // Nodes of release 0.1 accept only commands without a token.
+        // Nodes of release 0.1 accept only commands without a token. A guest, which is a client outside the
+        // cluster, has no state that tells it the release, and always sends its token.
         let sends_tokens = self.connector.guest || self.connector.view.current().state.forwards_tokens();
         let request = if sends_tokens {
             Request::ProposeFor(groups)

@@ -149,7 +149,8 @@ impl Recovery {
         let mut state = (*self.machine.view().current().state).clone();
         state_machine::recover(&mut state, last.index, at, cluster, self.node, &old_members);
 
-        // If this node joined with a token, its `joined` file still names the old cluster.
+        // If this node joined with a token, its `joined` file still names the old cluster. Make it name the
+        // new one.
         let data_dir = &self.data_dir;
         if joined_cluster(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;
@@ -221,11 +222,12 @@ pub(crate) async fn become_sole_member(
         last_membership: StoredMembershipOf::<TypeConfig>::new(Some(last), alone),
     };
 
-    // Writing the snapshot commits the recovery. If the next steps are interrupted, the node purges the old
-    // log when it starts.
+    // Once the snapshot is written, the recovery has taken effect. If the next steps are interrupted, the
+    // node purges the old log when it starts.
     let written = machine.snapshots().write(&meta, state);
     written.map_err(io::Error::from).map_err(failed(data_dir, "cannot write the snapshot"))?;
     log.purge(last).await.map_err(failed(data_dir, "cannot purge the log"))?;
+    // The new cluster is whatever this node has, so its log no longer counts as possibly incomplete.
     log.clear_doubt().await.map_err(failed(data_dir, "cannot write the mark of the log"))?;
 
     let mut open = log.watch_open();

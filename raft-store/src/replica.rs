@@ -28,10 +28,13 @@ pub trait Replica: Send + Sync + 'static {
     /// Subscribes to the effects of applied entries. Only the leader acts on them, and they may be lost.
     fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)>;
 
-    /// Succeeds if a quorum confirms this node's leadership after the call starts.
+    /// Confirms that this node leads: succeeds only if a quorum acknowledges it as the leader after the call
+    /// starts. `Store` also waits until this node has compared its clock with the other voters', and fails if
+    /// that takes too long.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
 
-    /// Waits until this node has applied everything that was committed before the call.
+    /// Catches up with the leader: waits until this node has applied everything that was committed before the
+    /// call. `state` then returns a state that is at least that new.
     fn current(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
 
     /// Watches who leads.
@@ -57,26 +60,28 @@ impl Replica for Store {
         Store::effects(self)
     }
 
-    /// A linearizable read succeeds under any leader. It confirms this node's leadership only if the node led
-    /// in the same term before and after the read.
+    /// Uses a linearizable read, for which the leader must hear from a quorum. But such a read also succeeds
+    /// on a follower. So it proves this node's leadership only if the node led in the same term before and
+    /// after the read.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
-            let own_term = || {
+            let term_if_leading = || {
                 let leadership = Store::leadership(self);
                 let now = leadership.borrow();
                 now.is_me.then_some(now.term)
             };
 
-            let term_before = own_term().ok_or(ProposeError::Unavailable)?;
+            let term_before = term_if_leading().ok_or(ProposeError::Unavailable)?;
             self.linearizable().await?;
 
-            // A leader must not start its timers before it has compared its clock with the other voters'.
+            // A new leader starts its timers once this call succeeds. They need the cluster's time, which is
+            // known only once this node has compared its clock with the other voters'.
             let clock = self.clock();
             tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed())
                 .await
                 .map_err(|_| ProposeError::Unavailable)?;
 
-            if own_term() == Some(term_before) { Ok(()) } else { Err(ProposeError::Unavailable) }
+            if term_if_leading() == Some(term_before) { Ok(()) } else { Err(ProposeError::Unavailable) }
         })
     }
 

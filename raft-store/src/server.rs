@@ -2,6 +2,12 @@
 //!
 //! A link begins with a greeting, which `admission` accepts or refuses. Requests then follow one at a time,
 //! and `Server::answer` dispatches them.
+//!
+//! A *guest* is a caller that has a certificate of the cluster's CA, but does not call as a member. Its
+//! greeting names no target, and it may send only a few kinds of request.
+//!
+//! A node is in *quarantine* while its log may lack entries or a vote that it has acknowledged. It then
+//! refuses some of Raft's requests.
 
 mod admission;
 mod receive;
@@ -111,7 +117,8 @@ impl Server {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
         }
 
-        // A caller that sends no boot id may be of a release that cannot decode one.
+        // A boot id tells a node's processes apart. Send this node's only to a caller that has sent its own,
+        // because any other may be of a release that cannot decode one.
         let own_boot = self.members.connector.boot.filter(|_| hello.boot.is_some());
         let process = own_boot.map(|boot| (self.me.node, boot)).into();
         wire::send(&mut link.stream, &Welcome { refused, process }).await?;
@@ -248,8 +255,9 @@ impl Server {
         Ok(installed.map_or_else(failed, Response::Snapshot))
     }
 
-    /// Adds the vote of the leader that hands over to a candidate's request, because the wire format leaves
-    /// it out.
+    /// Completes the vote request of a candidate to which a leader hands over. Openraft needs that leader's
+    /// vote in the request, but the wire format leaves it out. So this node fills in its own current vote,
+    /// which is for that leader if this node has followed it.
     ///
     /// That leader's term is the one just before the candidate's. If this node is in any other term, the
     /// request becomes an ordinary one, so that a hand-over that arrives late cannot unseat a later leader.
@@ -265,13 +273,13 @@ impl Server {
     /// Replies with this node's current vote and last log id, without granting the vote.
     async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
         // Check the quarantine before reading the log id. If the quarantine ended in between, an incomplete
-        // log would be reported as complete.
-
-        let is_quarantined = self.quarantine.is_on() && quarantine::is_status_query(request);
+        // log would be reported as complete. Only a status query, which another node in quarantine sends, is
+        // told of the quarantine: a real candidate expects an ordinary vote response.
+        let reports_quarantine = self.quarantine.is_on() && quarantine::is_status_query(request);
 
         // This pre-vote changes nothing. It only makes Raft tell its vote and last log id.
         match self.raft.pre_vote(quarantine::status_query()).await {
-            Ok(own) if is_quarantined => Response::InQuarantine(own),
+            Ok(own) if reports_quarantine => Response::InQuarantine(own),
             Ok(own) => Response::Vote(VoteResponse { vote_granted: false, ..own }),
             Err(error) => failed(error),
         }

@@ -16,9 +16,9 @@ use crate::types::TypeConfig;
 /// Triggers snapshots, at least `min_entries` entries apart, until Raft stops.
 pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     let mut metrics = raft.metrics();
-    // The index of the snapshot that was current at the last request. While it is still current, the
-    // requested one is being written.
-    let mut requested_after = None;
+    // The index of the snapshot that was the newest when this task last requested one. As long as Raft still
+    // reports that index, the requested snapshot is being written.
+    let mut snapshot_at_last_request = None;
 
     loop {
         let (applied, snapshot) = {
@@ -27,9 +27,9 @@ pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
             (index(metrics.last_applied), index(metrics.snapshot))
         };
 
-        let is_being_written = requested_after == Some(snapshot);
+        let is_being_written = snapshot_at_last_request == Some(snapshot);
         if !is_being_written && is_due(applied, snapshot, min_entries, &view.current().state) {
-            requested_after = Some(snapshot);
+            snapshot_at_last_request = Some(snapshot);
             if let Err(error) = raft.trigger().snapshot().await {
                 tracing::debug!(%error, "stopped requesting snapshots: raft has ended");
                 return;
@@ -42,7 +42,8 @@ pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     }
 }
 
-/// Uses the job count as the measure of the state's size, because almost all of the state belongs to jobs.
+/// Whether enough entries were applied since the last snapshot. Uses the job count as the measure of the
+/// state's size, because almost all of the state belongs to jobs.
 pub fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &ClusterState) -> bool {
     applied.saturating_sub(snapshot) >= min_entries.max(state.jobs.len() as u64)
 }

@@ -1,4 +1,8 @@
 //! Checks that the log and the snapshot on disk are usable before Raft starts.
+//!
+//! A *doubt* is a reason why the log may lack entries that this node has acknowledged. A node with a doubt
+//! starts in *quarantine*, where it gets those entries from the other members before it takes full part in
+//! elections.
 
 use std::path::Path;
 
@@ -36,7 +40,8 @@ pub(crate) async fn check(
         return Ok(());
     }
 
-    // There is no other member to catch up from, so a quarantine would never end.
+    // There is no other member to catch up from, so a quarantine would never end. Refuse a log that has
+    // certainly lost its end, and accept one that only may have.
     if matches!(doubt, LogDoubt::Shortened { .. }) {
         return Err(OpenError::Shortened { path: path(), doubt });
     }

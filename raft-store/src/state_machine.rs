@@ -2,6 +2,9 @@
 //! and installs snapshots.
 //!
 //! Cloning the state is O(1), so readers and the snapshot writer use clones while new entries are applied.
+//!
+//! Applying an entry yields a reply for its proposer, *effects*, which ask the leader to do something, and
+//! *changes*, which tell watchers that a run, job or node has changed.
 
 use std::io;
 use std::path::Path;
@@ -185,8 +188,8 @@ impl StateMachine {
         self.publish(|ring| *ring = ChangeRing::after_snapshot(self.index()));
     }
 
-    /// Fails if this build is older than the cluster's agreed release, because it would apply entries
-    /// differently from the other nodes.
+    /// Fails if this build is older than the release that the members have agreed to use, because it would
+    /// apply entries differently from the other nodes.
     fn check_release(&self) -> io::Result<()> {
         let agreed = self.state.release;
         let own = Release::current();
@@ -208,6 +211,7 @@ impl StateMachine {
         entry: &Entry,
         effects: &mut Vec<(LogIndex, Effect)>,
     ) -> io::Result<Reply> {
+        // Only a debug build keeps the earlier state, to check the invariants below.
         let before = cfg!(debug_assertions).then(|| self.state.clone());
         if planted::is(Bug::TrustClock) {
             self.state.now = domain::Timestamp(0);
@@ -383,6 +387,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 Ok(Snapshot { meta: file.meta()?, snapshot: file })
             };
 
+            // For the node's health: `watch` reports a write that hangs, and `record` one that fails.
             let written = self.tasks.watch(Task::Snapshots, blocking(&**self.snapshots.disk(), write)).await;
             self.tasks.record(Task::Snapshots, &written);
             match written {

@@ -164,8 +164,8 @@ impl Store {
         tokio::time::timeout(self.inner.timings.propose, read).await.unwrap_or(Err(ProposeError::Unavailable))
     }
 
-    /// Asks for the read index until a leader answers. The leader may be changing, or may not know yet that
-    /// it leads.
+    /// Asks for the *read index*, the log index that a linearizable read must wait for, until a leader
+    /// answers. One try is not enough: the leader may be changing, or may not know yet that it leads.
     async fn wait_for_read_index(&self) -> Result<LogIndex, ProposeError> {
         let mut leadership = self.leadership();
         loop {

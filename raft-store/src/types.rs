@@ -28,7 +28,10 @@ impl Proposal {
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} at {}", std::mem::discriminant(&*self.0.command), self.0.at.0)
+        // Show only which variant of `Command` this is, as `Discriminant(N)`. Its fields may hold secrets.
+        let variant = std::mem::discriminant(&*self.0.command);
+        let at_millis = self.0.at.0;
+        write!(f, "{variant:?} at {at_millis}")
     }
 }
 
@@ -54,6 +57,8 @@ impl fmt::Display for NodeAddress {
 }
 
 openraft::declare_raft_types!(
+    /// The types for openraft. `D` is what a log entry carries, and `R` is what applying it returns.
+    ///
     /// Uses standard Raft leader ids: at most one leader per term, so a log id is a term and an index.
     pub TypeConfig:
         D = Proposal,

@@ -2,6 +2,9 @@
 //! message is a frame `[length u32 little endian][encoded value]`.
 //!
 //! Variants and fields are encoded by position, so their order must not change, and new ones go at the end.
+//!
+//! A `SinceFormat<N, _>` field was added in format version N. In a message of an older version, it has its
+//! default value.
 
 use std::io;
 use std::sync::Arc;
@@ -39,7 +42,8 @@ pub struct Hello {
     /// The id of the node that a member wants to reach. None means the caller is a guest, which may only
     /// query the cluster's status and propose commands with a token.
     pub target: Option<u64>,
-    /// The sender's process. Sent from version 2 of the protocol on.
+    /// The random id of the sender's process, which is new at each start. Sent from version 2 of the protocol
+    /// on.
     pub boot: SinceFormat<4, Option<BootId>>,
 }
 
@@ -100,8 +104,9 @@ pub enum Response {
     /// The number of bytes of the announced snapshot that the receiver already has. The sender continues from
     /// there.
     SnapshotFrom(u64),
-    /// A quarantined node's reply to another quarantined node's status query. Earlier releases never send
-    /// that query, so they never receive this variant.
+    /// The reply to a status query (`quarantine::status_query`) if the answering node is in quarantine, which
+    /// means that its log may lack entries that it has acknowledged. Earlier releases never send that query,
+    /// so they never receive this variant.
     InQuarantine(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
     Clocks(Clocks),
 }

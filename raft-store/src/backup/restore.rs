@@ -126,8 +126,8 @@ impl Backup {
         let Content { meta, state: before } = &self.snapshot;
         let old_members = recovery::member_names(&recovery::members(&meta.last_membership));
 
-        // Continue from the backup's log index, because fences and removals are ordered by index. Raft terms
-        // restart at 0.
+        // Continue from the backup's log index, because the state orders attempts and removals by the index
+        // of their entries. Raft terms restart at 0.
         let last = LogId::new_term_index(0, self.contents.about.index + 1);
         let mut state = before.clone();
         state_machine::prepare_restore(&mut state, self.contents.about.index, node, options);

@@ -6,6 +6,8 @@
 //!
 //! `synced` is the position up to which the log was known to be synced when the frame was written. Invalid
 //! data below the highest `synced` was once durable, so it is damage and not a torn write.
+//!
+//! A write is *torn* if a crash let only a part of it reach the disk. Such a write was never acknowledged.
 
 /// The first bytes of each frame. The last byte is the format version.
 const MAGIC: [u8; 4] = *b"TRL1";
@@ -79,7 +81,8 @@ fn is_newer_version(header_bytes: &[u8], at: u64) -> bool {
     let Some(mut bytes) = header_bytes.first_chunk::<HEADER_BYTES>().copied() else { return false };
     let has_newer_magic = bytes[..3] == MAGIC[..3] && (MAGIC[3] + 1..=b'9').contains(&bytes[3]);
 
-    // If the header is intact once the version byte is put back, that byte was damaged.
+    // Damage to the version byte can look like a newer version. So put this version's byte back: if the
+    // header's checksum then matches, this version wrote the header.
     bytes[3] = MAGIC[3];
     has_newer_magic && FrameHeader::decode(&bytes, at).is_none()
 }
@@ -121,7 +124,8 @@ pub fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
         if is_newer_version(header_bytes, start + offset) {
             return FrameScan::NewerFormat;
         }
-        // A complete frame has a non-zero end byte, so only zeros after the header mean a torn write.
+        // A complete frame has a non-zero end byte. So if nothing but zeros follows the header, the write was
+        // torn.
         let is_torn = is_zeros(rest) || has_zeroed_sector(header_bytes, offset);
         return if is_torn { FrameScan::Torn } else { FrameScan::Damaged };
     };

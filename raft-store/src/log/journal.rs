@@ -5,7 +5,11 @@
 //! file whose space is already allocated, and which becomes the next segment.
 //!
 //! Space is allocated before each write. So a full disk refuses a write as a whole, and the journal stays
-//! open.
+//! open. Entries must leave some allocated space unused, the *vote reserve*, so that votes, truncations and
+//! purges can still be written.
+//!
+//! The *mark* is a small file that records how far the log was synced. If the log does not match it at
+//! startup, there is a *doubt*: the log may lack something that this node has acknowledged.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,7 +31,8 @@ use crate::types::TypeConfig;
 /// The size of a segment, divided by this, is the space that entries must leave free for votes and purges.
 const VOTE_RESERVE_DIVISOR: u64 = 16;
 /// The size of a segment, divided by this, is the least allocated space with which a node on a full disk
-/// still accepts entries. The entries that it has accepted already need that space.
+/// still accepts entries. The node stops this early because entries that it has accepted but not yet written
+/// need the rest.
 const MIN_RESERVE_DIVISOR: u64 = 4;
 /// A larger append buffer is freed after use, so that one big batch does not pin memory.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
@@ -48,6 +53,7 @@ pub(super) struct Journal {
     dir: PathBuf,
     /// The normal size of a segment.
     segment_bytes: u64,
+    /// Where each entry is stored, and the summary of the log: its vote, commit index and last entry.
     contents: JournalIndex,
     /// The journal's files, oldest first. Frames are appended to the last file.
     segments: VecDeque<Segment>,
@@ -178,7 +184,7 @@ impl Journal {
         journal.spare = Spare::recover(&*journal.disk, dir, segment_bytes)?;
         if journal.spare.is_none() {
             // The log works without a spare. After a failure, `LogStore` tries again and reports the error.
-            let create_spare = journal.make_spare();
+            let create_spare = journal.spare_creator();
             journal.spare = create_spare().ok();
         }
         Ok(journal)
@@ -277,8 +283,8 @@ impl Journal {
             let mut positions = self.frame_entries(&mut buffer, entries.iter())?;
             let began_segment = self.make_room(buffer.len(), self.vote_reserve())?;
             if began_segment {
-                // A frame is valid only at its own log position, which the new segment's first record has
-                // moved.
+                // A frame is valid only at the log position for which it was encoded. The new segment begins
+                // with a summary record, which has moved the entries' positions, so encode them again.
                 positions = self.frame_entries(&mut buffer, entries.iter().take(positions.len()))?;
             }
 
@@ -568,7 +574,7 @@ impl Journal {
     }
 
     /// Returns a blocking closure that preallocates the next segment file. Run it without the journal's lock.
-    pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Spare> + Send + 'static {
+    pub(super) fn spare_creator(&self) -> impl FnOnce() -> io::Result<Spare> + Send + 'static {
         let disk = Arc::clone(&self.disk);
         let dir = self.dir.clone();
         let bytes = self.segment_bytes;

@@ -1,5 +1,6 @@
-//! The `mark` file records how far the log was synced, and the mark file's own identity. It reveals a log
-//! that has lost its end or was replaced by an older copy, which the log's files alone cannot show. See
+//! The `mark` file records how far the log was synced, and the mark file's own *identity*: a number, such as
+//! its creation time, that differs in a copy of the file. So the mark reveals a log that has lost its end or
+//! was replaced by an older copy, which the log's files alone cannot show. Such a finding is a *doubt*. See
 //! docs/adr/0032.
 //!
 //! The mark is overwritten after each log sync, but is not synced itself. After a power failure it may lag
@@ -109,8 +110,9 @@ pub(super) fn check(
     Ok(mark.compare(identity, end, found))
 }
 
-/// Replaces the mark file with a copy, so that the next start finds [`LogDoubt::Copied`]. This is needed for
-/// a copy of a whole disk, whose files keep their identities. Blocking.
+/// Replaces the mark file with a new file of the same content. Its identity then differs from the recorded
+/// one, so the next start finds [`LogDoubt::Copied`]. This is needed for a copy of a whole disk, whose files
+/// keep their identities. Blocking.
 pub(crate) fn mark_as_copy(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join(MARK_FILE);
     let bytes = atomic_file::read(disk, &path)?;

@@ -8,6 +8,9 @@
 //! - `journal` appends to the files. It uses `index`, `cache` and `spare`.
 //! - `record` is what is written, and `frame` is how it is checksummed.
 //! - `recover` replays the files at startup, and `mark` then finds out whether the log has lost its end.
+//!
+//! The journal's files are *segments*. The *spare* is an empty file with allocated space, which becomes the
+//! next segment. The *mark* is a small file that records how far the log was synced.
 
 mod cache;
 pub(crate) mod frame;
@@ -117,7 +120,8 @@ impl LogStore {
         Ok(store)
     }
 
-    /// Makes changes wait for disk space until `shutdown` fires, because openraft stops at the first error.
+    /// Makes a change that finds no disk space wait for it, until `shutdown` fires. Failing instead would
+    /// stop openraft, which gives up at the first error.
     #[must_use]
     pub fn waiting_for_space(self, shutdown: CancellationToken) -> Self {
         Self { shutdown: Some(shutdown), ..self }
@@ -242,10 +246,10 @@ impl LogStore {
         }
 
         shared.is_creating_spare = true;
-        let make = shared.journal.make_spare();
+        let create_spare = shared.journal.spare_creator();
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
-            let created = make();
+            let created = create_spare();
 
             let mut shared = store.shared.lock();
             shared.is_creating_spare = false;
@@ -355,7 +359,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
 
         match shared.journal.save_committed(committed) {
-            // For the same reason, the record is skipped on a full disk.
+            // An older value is harmless, so do not wait for space on a full disk: skip the record.
             Err(error) if shared.journal.may_retry(&error) => Ok(()),
             saved => saved,
         }

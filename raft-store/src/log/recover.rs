@@ -1,5 +1,8 @@
 //! Replays the journal at startup. A torn write at the end is cut off, and the `mark` module then checks
 //! whether acknowledged data was lost. Any other corruption is damage, and the log is refused.
+//!
+//! A write is *torn* if a crash let only a part of it reach the disk. The journal's files are *segments*, and
+//! each begins with a *summary* record of the log up to that point.
 
 use std::io;
 use std::path::Path;

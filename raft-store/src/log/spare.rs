@@ -29,8 +29,8 @@ impl Spare {
         Ok(Self { file, bytes })
     }
 
-    /// Takes over the spare of an earlier process. If it were deleted on a full disk, others could take its
-    /// space.
+    /// Takes over the spare of an earlier process, instead of deleting it and creating a new one. On a full
+    /// disk, another program could take the space in between.
     ///
     /// Removes a spare that is incomplete. Also removes one that has records, which happens if a crash has
     /// undone its rename.

@@ -36,15 +36,16 @@ impl Members {
         let nodes: Vec<_> = deciding.copied().map(NodeId).collect();
 
         let state = self.view.current().state.clone();
-        let due = state.settings_to_adopt(&nodes);
-        if due.is_empty() || !self.commit_command(AdoptSettings { nodes }.into()).await {
+        let to_adopt = state.settings_to_adopt(&nodes);
+        if to_adopt.is_empty() || !self.commit_command(AdoptSettings { nodes }.into()).await {
             return;
         }
 
+        // `state` is from before the command, so it still has the old settings.
         if state.settings.is_empty() {
-            tracing::info!(settings = due.len(), "the voters have agreed on their settings");
+            tracing::info!(settings = to_adopt.len(), "the voters have agreed on their settings");
         }
-        for (setting, value) in &due {
+        for (setting, value) in &to_adopt {
             if let Some(before) = state.settings.get(setting) {
                 tracing::info!(%setting, %before, %value, "all voters have a new value for a setting; the cluster uses it");
             }
@@ -54,6 +55,8 @@ impl Members {
     /// Writes a command to the log and returns whether it was applied. Failures need no retry here, because
     /// the leader's next periodic check proposes the command again.
     pub(super) async fn commit_command(&self, command: Command) -> bool {
+        // The entry needs the cluster's time, which is known only once this node has compared its clock with
+        // the others'.
         self.clock.until_confirmed().await;
         let entry = Entry::new(self.clock.now(), command);
 

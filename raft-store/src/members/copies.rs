@@ -1,8 +1,9 @@
 //! Detects that two processes run as the same member, for example after a machine was cloned (docs/adr/0056).
 //!
-//! Each process has a random boot id, which it sends in its greeting. A new boot id can mean a restart, a
-//! move or a copy. To tell them apart, the receiver calls the member's known address. If another process
-//! answers there, that one is the *first*, and the caller is a *copy*, which must end.
+//! Each process has a random *boot id*, which it sends in the greeting that opens a link. A new boot id can
+//! mean a restart, a move or a copy. To tell them apart, the receiver calls the member's known address. If
+//! another process answers there, that one is the *first process*, and the caller is a *copy*, which must
+//! end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +47,8 @@ pub struct RefusedCopy {
 pub(crate) enum Objection {
     #[error("another process runs as this node at {first_addr}")]
     Copy { first_addr: String },
-    /// No other process answers, but the earlier one has jobs and a lease. It may only be cut off.
+    /// No other process answers, but the node's earlier process still has jobs and a lease. That process may
+    /// be running them behind a broken network.
     #[error(transparent)]
     Busy(#[from] Refusal),
 }
@@ -63,12 +65,14 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    pub(super) fn is_first(&self) -> bool {
+    /// Whether this process was allowed to start, and has not been found to be a copy since.
+    pub(super) fn counts_as_first(&self) -> bool {
         *self.own.borrow() == Some(Ok(()))
     }
 
-    /// Lets the node start, unless it is known to be a copy.
-    pub(super) fn assume_first(&self) {
+    /// Counts this process as the first of its node, which ends the wait in `Store::ensure_first`. Does
+    /// nothing if the process is already known to be a copy.
+    pub(super) fn allow_start_unless_copy(&self) {
         self.own.send_if_modified(|own| {
             let is_undecided = own.is_none();
             if is_undecided {
@@ -84,13 +88,13 @@ impl Members {
     /// takes time, and the first link between two followers often carries a vote, which must not wait.
     pub(crate) async fn check_link(&self, hello: &Hello) -> Result<(), Objection> {
         let boot = *hello.boot;
-        let registered = self.view.current().state.nodes.get(&NodeId(hello.from)).map(|node| node.boot);
-        if registered == boot {
+        let registered_boot = self.view.current().state.nodes.get(&NodeId(hello.from)).map(|node| node.boot);
+        if registered_boot == boot {
             return Ok(());
         }
 
-        let admitted = self.processes.admitted.lock().get(&hello.from).copied();
-        if admitted == boot {
+        let checked_boot = self.processes.admitted.lock().get(&hello.from).copied();
+        if checked_boot == boot {
             return Ok(());
         }
 
@@ -131,8 +135,8 @@ impl Members {
         let addr = self.connector.addresses.find(node)?;
 
         let limit = self.connector.connect_timeout;
-        // Greet as a guest. The other side does not check a guest's process, so two members never wait for
-        // each other.
+        // Greet as a guest, which means without a target id. The other side does not check a guest's process,
+        // so two members that check each other never wait for each other.
         let greet = async {
             let mut link = self.connector.transport.dial(&addr, None, limit).await?;
             self.connector.greet(&mut link, None).await
@@ -162,8 +166,9 @@ impl Members {
         }
     }
 
-    /// Tells this process that it is a copy. First marks its log, so that the log can start again only in
-    /// quarantine: the first process goes on voting under the same id.
+    /// Tells this process that it is a copy. Before that, marks its log as a copy: the first process goes on
+    /// voting and acknowledging entries under the same id, and this log will lack all that. A node that
+    /// starts from a marked log is in quarantine, where it catches up before it takes full part in elections.
     pub(super) async fn publish_copy(&self, first_addr: String) {
         let disk = Arc::clone(&self.connector.disk);
         let dir = self.data_dir.join("log");
@@ -177,7 +182,8 @@ impl Members {
 }
 
 impl Store {
-    /// Waits until a member has confirmed this process, or none has answered in time.
+    /// Waits until another member has confirmed that this process is not a copy, or until all were asked and
+    /// none has objected in time.
     ///
     /// # Errors
     /// Fails if another process runs as this node. This one must then end.

@@ -1,5 +1,8 @@
 //! Removes nodes that were admitted but never started. This happens when a join is interrupted and is not
 //! repeated before its token expires.
+//!
+//! A node is *admitted* when its join token is accepted. It *registers* in the replicated state when it
+//! starts.
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
@@ -40,8 +43,10 @@ pub fn find_absent_joiner(
     now: Timestamp,
 ) -> Option<NodeId> {
     let voters = observed.voters();
-    let dead_learners =
-        observed.peers.iter().filter(|(id, peer)| !voters.contains(id) && peer.silent >= rules.dead_after);
+    let dead_learners = observed
+        .peers
+        .iter()
+        .filter(|(id, peer)| !voters.contains(id) && peer.silent_for >= rules.dead_after);
 
     dead_learners.map(|(id, _)| NodeId(*id)).find(|node| {
         let never_registered = state.admitted.contains(node) && !state.nodes.contains(node);
@@ -53,6 +58,7 @@ pub fn find_absent_joiner(
 fn may_still_join(state: &ClusterState, node: NodeId, now: Timestamp) -> bool {
     state.join_tokens.iter().any(|(_, token)| {
         let used_by_node = token.used.as_ref().is_some_and(|used| used.node == node);
-        used_by_node && token.expires_at.plus_millis(KEY_WINDOW_MILLIS) > now
+        let day_after_expiry = token.expires_at.plus_millis(KEY_WINDOW_MILLIS);
+        used_by_node && day_after_expiry > now
     })
 }

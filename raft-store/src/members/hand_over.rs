@@ -57,9 +57,9 @@ impl Members {
         if !observed.voters().contains(&node.0) {
             return Err(refused(format!("{name} does not vote; only voters lead")));
         }
-        if peer.silent > self.rules.reachable_within {
-            let silent = common::duration::format(peer.silent.as_millis() as u64);
-            return Err(refused(format!("{name} was not heard for {silent}")));
+        if peer.silent_for > self.rules.reachable_within {
+            let silent_for = common::duration::format(peer.silent_for.as_millis() as u64);
+            return Err(refused(format!("{name} was not heard for {silent_for}")));
         }
         Ok(())
     }

@@ -5,6 +5,9 @@
 //! was not admitted.
 //!
 //! The joining machine's side is [`JoinTicket::join`]. The member's side begins at [`Store::accept_joins`].
+//!
+//! A new node is a *peer*, which becomes a member of Raft and may get the cluster's keys, or a *worker*,
+//! which only runs jobs. The token decides which.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -201,7 +204,8 @@ impl Store {
         if let Some(signer) = signer {
             let clock = self.clock();
             let now = move || std::time::UNIX_EPOCH + Duration::from_millis(clock.now().0);
-            // Keep the first signer if this is called twice: its files are read again for each certificate.
+            // If this is called twice, keep the first signer. It cannot be out of date, because it reads its
+            // files again for each certificate.
             let _ = self.membership().signer.set(signer.with_clock(now));
         }
 
@@ -267,7 +271,7 @@ enum NotAdmitted {
 async fn admit(
     store: &Store,
     request: &JoinRequest,
-    keys: &KeySource,
+    read_keys: &KeySource,
 ) -> Result<JoinCredentials, NotAdmitted> {
     let name: NodeName =
         request.name.parse().map_err(|error| NotAdmitted::Refused(format!("node.name: {error}")))?;
@@ -275,7 +279,7 @@ async fn admit(
     check_request(store, request, &name, is_worker)?;
 
     // Read the keys before the token is used up. If that fails, the token is still good at another member.
-    let keys = if *request.wants_keys { Some(keys().map_err(NotAdmitted::TryAgain)?) } else { None };
+    let keys = if *request.wants_keys { Some(read_keys().map_err(NotAdmitted::TryAgain)?) } else { None };
 
     let index = commit_admission(store, request, name).await?;
     let mut applied = store.applied();
@@ -299,8 +303,8 @@ async fn admit(
     })
 }
 
-/// Returns whether the request's token is for workers or for peers. Fails if the token is unknown, so that
-/// such requests are never proposed and cannot grow the log.
+/// Returns true if the request's token is for workers, and false if it is for peers. Fails if the token is
+/// unknown, so that such requests are never proposed and cannot grow the log.
 async fn token_admits_workers(store: &Store, request: &JoinRequest) -> Result<bool, NotAdmitted> {
     let token_hash = hash(&request.secret);
     let mut is_worker = store.state().admits_workers(&token_hash);
@@ -332,7 +336,8 @@ fn check_request(
             return Err(NotAdmitted::Refused("this token admits only workers".to_owned()));
         }
 
-        // Look in Raft's membership, because it has a founding peer before the state does.
+        // Look in Raft's membership, because a peer that has founded the cluster is listed there before it
+        // registers in the replicated state.
         let peers = store.known_members();
         if peers.iter().any(|peer| peer.id == request.node || peer.name == name.as_str()) {
             return Err(NotAdmitted::Refused(format!(
@@ -382,7 +387,8 @@ async fn commit_admission(
 /// Says how to get a new token. A worker must not be told to get a peer's token, with which it would receive
 /// all keys.
 fn new_token_hint(request: &JoinRequest) -> String {
-    let right = if request.cluster_addr.is_empty() { "worker" } else { "join" };
+    let asks_as_worker = request.cluster_addr.is_empty();
+    let right = if asks_as_worker { "worker" } else { "join" };
     format!("`troupe token create NAME --right {right}` makes a new one")
 }
 
@@ -441,7 +447,8 @@ impl Members {
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
         let signer = signer.reload().map_err(|error| refused(error.to_string()))?;
 
-        // The member that asks may have applied the admission before this one.
+        // Wait for the admission: the member that asks for the signature may have applied that entry sooner
+        // than this node.
         let request_hash: [u8; 32] = Sha256::digest(csr_pem).into();
         let mut applied = self.view.index();
         let admitted = || self.find_admitted(node, request_hash);

@@ -27,7 +27,8 @@ impl Store {
         self.tasks().spawn(async move {
             // Dropping a guard closes its link.
             let mut open = Vec::<(PeerName, LinkGuard)>::new();
-            // Links from unknown peers wait here while this node catches up with the leader.
+            // Links from unknown peers wait here while this node catches up with the leader. Those that turn
+            // out to come from members enter the loop again.
             let mut rechecks = JoinSet::new();
             let mut check_interval = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
 

@@ -1,4 +1,4 @@
-//! Applies the membership changes that the rules decide on, one at a time, while this node leads.
+//! Applies the membership changes that `rules::decide` chooses, one at a time, while this node leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,9 +23,11 @@ pub(crate) async fn run(members: Arc<Members>) {
         tick.tick().await;
         members.update_addresses();
 
-        // A copy must not act as leader. A copy of the only voter would record its own address as the node's,
-        // and could then never find the first process.
-        if !members.processes.is_first() {
+        // Change nothing while this process may be a copy: a second process of a node that is already
+        // running, for example on a cloned machine. A copy of the only voter elects itself, and would replace
+        // the node's address in the membership with its own. But it needs the old address to reach the
+        // original process, and so to learn that it is a copy.
+        if !members.processes.counts_as_first() {
             continue;
         }
         // A cluster without an id is still being formed by its first nodes.
@@ -52,7 +54,7 @@ pub(crate) async fn run(members: Arc<Members>) {
 fn log_reachability(unreachable: &mut BTreeSet<u64>, observed: &LeaderView, reachable_within: Duration) {
     for (id, peer) in &observed.peers {
         let node = &peer.address;
-        if peer.silent <= reachable_within {
+        if peer.silent_for <= reachable_within {
             if unreachable.remove(id) {
                 tracing::info!(%node, "member is reachable again");
             }
@@ -63,18 +65,17 @@ fn log_reachability(unreachable: &mut BTreeSet<u64>, observed: &LeaderView, reac
 }
 
 impl Members {
-    /// Carries out a change and waits for it. `based_on` is the log id of the membership that the decision
-    /// has seen.
+    /// Carries out a change and waits for it. `based_on` is the log id of the membership from which the
+    /// change was decided.
     async fn apply_change(&self, change: Change, based_on: Option<LogIdOf<TypeConfig>>) {
         tracing::info!(?change, "changing the members");
         let update: ChangeMembers<u64, NodeAddress> = match change {
+            // This node's removal is committed, but a leader never takes away its own vote. So it makes
+            // another voter lead, which then demotes it.
             Change::HandOver => {
                 let handed_over = self.hand_over(None).await;
-                self.tasks.record_for(
-                    Task::Membership,
-                    "this node was removed but still leads",
-                    &handed_over,
-                );
+                let subject_of_failure = "this node was removed but still leads";
+                self.tasks.record_for(Task::Membership, subject_of_failure, &handed_over);
                 return;
             }
             // Adding an empty set of voters makes openraft finish an interrupted joint consensus change.

@@ -22,8 +22,9 @@ pub enum MembersRequest {
         node: NodeId,
         csr_pem: String,
     },
-    /// Confirm that the sender has received [`MembershipStatus::Copy`]. Only then is the copy reported,
-    /// because the question may have come from a process that has ended since.
+    /// Confirm that the sender has received [`MembershipStatus::Copy`], and so is a second running process of
+    /// its node. The receiver reports that to operators only now, because the `Standing` request may have
+    /// come late from a process that has ended since.
     ConfirmCopy,
 }
 
@@ -50,8 +51,8 @@ pub enum MembershipStatus {
     Unknown,
     /// The node was removed. Holds the node's former name.
     Removed(String),
-    /// Another process runs as this node. Holds its address. Only sent to a caller whose greeting has a boot
-    /// id.
+    /// Another process already runs as the asking node, so the asker must end. Holds that other process's
+    /// address. Only sent to a caller whose greeting has a boot id, which tells a node's processes apart.
     Copy(String),
 }
 

@@ -90,10 +90,11 @@ pub(crate) struct Members {
     pub confirmed_callers: tokio::sync::Mutex<BTreeSet<(u64, String)>>,
     /// Signs certificates for admitted nodes. Set only if this node has the CA's key.
     pub signer: OnceLock<Signer>,
-    /// The configured addresses of other nodes. They help to find members that have all moved.
+    /// The addresses of other nodes in this node's configuration. Through them, members find each other even
+    /// if all their recorded addresses are out of date.
     pub seeds: Vec<String>,
     pub data_dir: PathBuf,
-    /// Tells copies of a node from the node itself.
+    /// Detects a second process that runs as the same node, for example on a cloned machine.
     pub processes: Processes,
     /// Notified when a member announces a new address. This node then announces its own, which may be new as
     /// well.
@@ -158,7 +159,7 @@ impl Members {
             let first_seen = *observations.first_seen.entry(*id).or_insert(now);
             let mut peer = peer_from_metrics(*id, address, &metrics, now.duration_since(first_seen));
             if *id == me {
-                peer.silent = Duration::ZERO;
+                peer.silent_for = Duration::ZERO;
                 peer.behind = 0;
             }
 
@@ -224,8 +225,8 @@ fn replicated_index(metrics: &RaftMetrics<TypeConfig>, id: u64) -> u64 {
     last.map_or(0, |last| last.index)
 }
 
-/// Fills in what Raft's metrics say about a member. One that has never answered counts as silent for
-/// `known_for`.
+/// Fills in what Raft's metrics say about a member. `known_for` is the time since this leader first saw the
+/// member. If the member has never answered, it counts as silent for that long.
 fn peer_from_metrics(
     id: u64,
     address: &NodeAddress,
@@ -233,12 +234,12 @@ fn peer_from_metrics(
     known_for: Duration,
 ) -> Peer {
     let last_answer = metrics.heartbeat.as_ref().and_then(|by_member| by_member.get(&id).copied().flatten());
-    let silent = last_answer.map_or(known_for, |at| openraft::Instant::elapsed(&at.into_inner()));
+    let silent_for = last_answer.map_or(known_for, |at| openraft::Instant::elapsed(&at.into_inner()));
     let behind = metrics.last_log_index.unwrap_or(0).saturating_sub(replicated_index(metrics, id));
 
     Peer {
         address: address.clone(),
-        silent,
+        silent_for,
         has_answered: last_answer.is_some(),
         behind,
         caught_up_for: Duration::ZERO,

@@ -1,5 +1,12 @@
-//! Detects that this node was removed from the cluster, or is a copy. The node checks its replicated state,
-//! and asks the other members at its start and when it no longer hears from a leader.
+//! Finds out whether this process must end, which is called a *dismissal*. There are two reasons for one: the
+//! node was removed from the cluster, or this process is a copy.
+//!
+//! Two processes can run as the same node, for example after its machine was cloned. The one that already
+//! answers at the node's known address is the *first process*. The other one is a *copy*, and must end.
+//!
+//! The node looks for its removal in its own replicated state. It also asks the other members: at its start,
+//! when one of them has a new address, and while it is cut off from the leader. The node's start waits in
+//! `Store::ensure_first` for the outcome of the first such question.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +29,7 @@ pub struct RemovalNotice {
     pub name: String,
 }
 
-/// Runs until this node knows that it was removed, or is a copy.
+/// Waits for a dismissal, and publishes it so that the process ends.
 pub(crate) async fn run(members: Arc<Members>) {
     match wait_for_dismissal(&members).await {
         Some(Dismissal::Removed(name)) => members.publish_removal(name),
@@ -30,17 +37,19 @@ pub(crate) async fn run(members: Arc<Members>) {
         None => {}
     }
 
-    // `Store::ensure_first` must not wait for ever if no answer has decided it.
-    members.processes.assume_first();
+    // A removal or the end of Raft can come before the start was allowed. `Store::ensure_first` would then
+    // wait for ever.
+    members.processes.allow_start_unless_copy();
 }
 
-/// Returns None if Raft has stopped.
+/// Waits until this process must end, and returns why. Returns None if Raft stops before that.
 async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
     // Always ask once at startup, to announce this node's address in case it changed.
     let mut must_announce = true;
-    let mut learned_addresses = BTreeSet::new();
+    // Where the other members believe each other to be. They are asked for that while this node is cut off.
+    let mut addresses_from_others = BTreeSet::new();
     let mut applied = members.view.index();
-    let pause = members.silent_after();
+    let check_interval = members.silent_after();
     let mut leadership = members.leadership.clone();
 
     loop {
@@ -48,17 +57,20 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
             return Some(Dismissal::Removed(name));
         }
 
-        // A leader without a quorum also counts as cut off. A later leader may have removed it, in which case
-        // no member answers its Raft requests.
+        // A node that is cut off may have been removed without receiving the entry that says so, and must
+        // ask. This includes a leader without a quorum: if a later leader has removed it, no member answers
+        // its Raft requests.
         let is_cut_off = members.is_cut_off();
         let is_initialized = members.raft.is_initialized().await.unwrap_or(false);
         if is_initialized && (is_cut_off || must_announce) {
             must_announce = false;
-            if let Some(dismissal) = members.ask_if_dismissed(&mut learned_addresses).await {
+            if let Some(dismissal) = members.announce_and_ask_if_dismissed(&mut addresses_from_others).await {
                 return Some(dismissal);
             }
         }
-        members.processes.assume_first();
+
+        // Nobody has called this process a copy, or the node has no cluster to ask yet.
+        members.processes.allow_start_unless_copy();
 
         let next_entry = async {
             // Check again after each applied entry, which may have removed this node. Wait one heartbeat
@@ -73,7 +85,7 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
             changed = leadership.changed() => if changed.is_err() {
                 return None;
             },
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(check_interval) => {}
         }
     }
 }

@@ -38,7 +38,8 @@ impl Members {
         };
 
         match request {
-            // The server answers these itself, unless they come with a token.
+            // `Server::answer` handles these two itself. They get here only if they came with a user's token,
+            // which is wrong.
             MembersRequest::Standing { .. } | MembersRequest::ConfirmCopy => {
                 refused("cannot answer", "a node asks this for itself, without a token".to_owned())
             }
@@ -184,7 +185,7 @@ impl Members {
                 role,
                 leaving: state.removed.contains(&NodeId(*id)),
                 behind: peer.map(|peer| peer.behind),
-                silent: peer.map(|peer| peer.silent),
+                silent: peer.map(|peer| peer.silent_for),
             });
         }
 
@@ -204,15 +205,17 @@ impl Members {
     }
 
     /// Returns the leader's view once every member but `except` has answered again or counts as unreachable.
-    /// Without the wait, a member that has just stopped would still look reachable.
+    /// Without the wait, a member that has just stopped would still look reachable. Returns None if this node
+    /// does not lead.
     async fn await_fresh_view(&self, except: NodeId) -> Option<LeaderView> {
         let began = Instant::now();
         loop {
             let (observed, _) = self.leader_view()?;
 
             // Such a member has not answered since the wait began, but still counts as reachable.
-            let is_undecided =
-                |peer: &Peer| peer.silent > began.elapsed() && peer.silent <= self.rules.reachable_within;
+            let is_undecided = |peer: &Peer| {
+                peer.silent_for > began.elapsed() && peer.silent_for <= self.rules.reachable_within
+            };
             if !observed.peers.iter().any(|(id, peer)| *id != except.0 && is_undecided(peer)) {
                 return Some(observed);
             }

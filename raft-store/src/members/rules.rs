@@ -2,6 +2,10 @@
 //!
 //! [`decide`] tries the rules in order of urgency, and the first that finds a change wins. Every change of
 //! voters must pass [`voter_change_if_safe`]. See docs/adr/0010.
+//!
+//! A member is *reachable* if the leader has heard from it within `reachable_within`, and *dead* if the
+//! leader has not for `dead_after`. During *joint consensus*, Raft changes from one set of voters to another,
+//! and needs a majority of both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -77,8 +81,9 @@ impl VotingRules {
 pub struct Peer {
     pub address: NodeAddress,
     /// The time since the leader last heard from the member. Zero for the leader itself.
-    pub silent: Duration,
-    /// Whether the member has answered this leader at all. Until then, `silent` counts from the election.
+    pub silent_for: Duration,
+    /// Whether the member has answered this leader at all. Until then, `silent_for` counts from when this
+    /// leader first saw the member, which is usually its election.
     pub has_answered: bool,
     /// How many log entries the member lags behind the leader.
     pub behind: u64,
@@ -126,7 +131,7 @@ pub enum Change {
     Voters(BTreeSet<u64>),
     /// Takes a removed learner out of Raft's membership.
     Drop(u64),
-    /// Hands over leadership, because the leader itself is to be removed.
+    /// Makes another voter lead, because the leader's own removal is committed and it never demotes itself.
     HandOver,
 }
 
@@ -156,7 +161,7 @@ fn readdress(observed: &LeaderView) -> Option<Change> {
 /// unreachable learner is dropped without waiting.
 fn drop_removed(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
     let is_removed_learner = |id: &u64| !voters.contains(id) && observed.removed.contains(id);
-    let may_drop = |peer: &Peer| peer.knows_removal || peer.silent > rules.reachable_within;
+    let may_drop = |peer: &Peer| peer.knows_removal || peer.silent_for > rules.reachable_within;
 
     let (id, _) = observed.peers.iter().find(|(id, peer)| is_removed_learner(id) && may_drop(peer))?;
     Some(Change::Drop(*id))
@@ -181,7 +186,7 @@ fn change_voters(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u
 fn voters_by_silence<'a>(observed: &'a LeaderView, voters: &'a BTreeSet<u64>) -> Vec<(u64, &'a Peer)> {
     let other_ids = voters.iter().filter(|id| **id != observed.me);
     let mut others: Vec<_> = other_ids.filter_map(|id| Some((*id, observed.peers.get(id)?))).collect();
-    others.sort_by_key(|(id, peer)| std::cmp::Reverse((peer.silent, *id)));
+    others.sort_by_key(|(id, peer)| std::cmp::Reverse((peer.silent_for, *id)));
     others
 }
 
@@ -219,8 +224,9 @@ fn replace_removed_leader(
 
 /// Replaces a dead voter by a learner. If none is ready, demotes it only if there are voters to spare.
 fn replace_dead(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    let mut dead =
-        voters_by_silence(observed, voters).into_iter().filter(|(_, peer)| peer.silent >= rules.dead_after);
+    let mut dead = voters_by_silence(observed, voters)
+        .into_iter()
+        .filter(|(_, peer)| peer.silent_for >= rules.dead_after);
 
     dead.find_map(|(id, _)| {
         let remaining = voters_without(observed, rules, voters, id);
@@ -289,11 +295,11 @@ fn promotable_learners(observed: &LeaderView, rules: &VotingRules, voters: &BTre
 
 /// Whether the member is reachable and near the end of the log.
 pub(crate) fn is_caught_up(peer: &Peer, rules: &VotingRules) -> bool {
-    peer.silent <= rules.reachable_within && peer.behind <= MAX_CAUGHT_UP_LAG
+    peer.silent_for <= rules.reachable_within && peer.behind <= MAX_CAUGHT_UP_LAG
 }
 
 pub fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool {
-    id == observed.me || observed.peers.get(&id).is_some_and(|peer| peer.silent <= rules.reachable_within)
+    id == observed.me || observed.peers.get(&id).is_some_and(|peer| peer.silent_for <= rules.reachable_within)
 }
 
 /// Returns the change from the `old` voters to the `new` ones, if the leader stays a voter and both sets have

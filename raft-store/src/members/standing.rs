@@ -1,7 +1,11 @@
 //! Asks and answers the question "am I still a member?". The answer is the node's *standing*.
 //!
-//! The question carries the asker's current address, and is sent to the seeds as well as to the known
-//! members. So members find each other again after some of them, or all, have moved.
+//! The question carries the asker's current address. It is sent to the known members, and to the *seeds*,
+//! which are the addresses of other nodes in this node's configuration. So members find each other again
+//! after some of them, or all, have moved.
+//!
+//! Two processes can run as the same node, for example after its machine was cloned. The one that already
+//! answers at the node's known address is the *first process*. The other one is a *copy*, and must end.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -80,24 +84,27 @@ async fn ask_status(
 }
 
 impl Members {
-    /// Asks every node that may be a member whether this process must end. `learned_addresses` keeps the
-    /// addresses that other members have reported, from one call to the next.
-    pub(super) async fn ask_if_dismissed(
+    /// Announces this node's address to every node that may be a member, and asks each whether this process
+    /// must end. Allows this node's start as soon as another member answers that it is a member.
+    ///
+    /// `addresses_from_others` holds the members' addresses as the other members know them. It is refreshed
+    /// only while this node is cut off, so the caller keeps it from one call to the next.
+    pub(super) async fn announce_and_ask_if_dismissed(
         &self,
-        learned_addresses: &mut BTreeSet<String>,
+        addresses_from_others: &mut BTreeSet<String>,
     ) -> Option<Dismissal> {
-        // A process that is confirmed and hears the leader does not end because a single member calls it a
-        // copy.
-        let may_be_copy = !self.processes.is_first() || self.is_cut_off();
+        // Believe the answer "you are a copy" only before this process was allowed to start, or while it is
+        // cut off. A single member's answer must not end a process that works with the leader.
+        let may_be_copy = !self.processes.counts_as_first() || self.is_cut_off();
         if self.is_cut_off() {
-            *learned_addresses = self.addresses_known_to_others().await;
+            *addresses_from_others = self.addresses_known_to_others().await;
         }
         self.update_addresses();
 
         // Include this node's own addresses: if this process is a copy, the first one answers there.
         let mut addresses = BTreeSet::from([self.me.cluster_addr.clone()]);
         addresses.extend(self.list().into_iter().map(|member| member.cluster_addr));
-        addresses.extend(self.seeds.iter().chain(learned_addresses.iter()).cloned());
+        addresses.extend(self.seeds.iter().chain(addresses_from_others.iter()).cloned());
 
         let asks = addresses.iter().map(|addr| async move {
             let answer = ask_status(&self.connector, addr, &self.me.cluster_addr).await;
@@ -113,7 +120,9 @@ impl Members {
                 }
                 // One other member's confirmation lets the node start, so that it does not wait for absent
                 // members.
-                Ok((name, MembershipStatus::Member)) if name != self.me.name => self.processes.assume_first(),
+                Ok((name, MembershipStatus::Member)) if name != self.me.name => {
+                    self.processes.allow_start_unless_copy()
+                }
                 _ => {}
             }
         }
@@ -161,8 +170,8 @@ impl Members {
         }
 
         let may_move = match self.check_process(hello).await {
-            // Once every member sends a boot id, a process without one can only come from an old copy of the
-            // disk.
+            // A boot id tells a node's processes apart. Once the cluster's release makes every member send
+            // one, a process without one can only come from an old copy of the disk.
             Ok(()) => hello.boot.is_some() || !state.release.has(Capability::OneProcessPerNode),
             Err(Objection::Busy(_)) => false,
             Err(Objection::Copy { first_addr }) => return MembershipStatus::Copy(first_addr),
@@ -186,8 +195,8 @@ impl Store {
 }
 
 impl JoinTicket {
-    /// Asks the token's members for the standing of a peer. They check whether it is a copy only if `boot` is
-    /// set.
+    /// Asks the members whose addresses are in this join token for the standing of the peer `node`. They
+    /// check whether the asker is a copy only if `boot`, the id of the asking process, is set.
     pub async fn standing_of(
         &self,
         node: NodeId,

@@ -1,5 +1,8 @@
 //! Keeps this node's cluster clock set (docs/adr/0053). The leader reads the voters' clocks and takes the
 //! time on which most of them agree. The other peers take the leader's time.
+//!
+//! Each node has two clocks: its *machine's* wall clock, which may be wrong, and the *cluster clock*, which
+//! shows the agreed time. Two clocks *agree* if they differ by at most `clock::TOLERANCE_MILLIS`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +74,8 @@ impl Members {
         let state = self.view.current().state.clone();
         let previous = self.clock.confirmed_time().unwrap_or(state.now);
         let Some(time) = choose(&times, voters.len(), previous) else {
-            // Members of release 0.3 do not answer. The cluster must go on without their clocks.
+            // Too few voters have answered. Members of release 0.3 never do, so while the cluster may have
+            // such members, the leader takes its own time as the cluster's.
             if !state.release.has(Capability::ClusterTime) {
                 self.clock.set(Reading::taken_now(self.clock.now()));
             }
@@ -80,7 +84,8 @@ impl Members {
 
         self.clock.set(Reading::taken_now(time));
 
-        // The state has a time of its own, which may need a command to follow the clock.
+        // The replicated state has a time of its own, `state.now`, which only log entries move. If that time
+        // is far from the clock, commit an entry that sets it.
         let to = self.clock.now();
         let is_committed = state.needs_time(to) && self.commit_command(SetTime { to }.into()).await;
         if is_committed && to < state.now {

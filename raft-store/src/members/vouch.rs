@@ -2,6 +2,9 @@
 //!
 //! This node asks the other members only while it has no leader, and about one caller at a time, so that
 //! non-members cannot generate much load.
+//!
+//! Another member *vouches* for the caller if its list of members has the caller's id and name. The caller
+//! then counts as *confirmed*.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -16,13 +19,15 @@ impl Members {
     /// name.
     pub(crate) async fn is_confirmed_member(&self, node: u64, name: &str) -> bool {
         let has_leader = self.hears_leader();
-        // Do not wait for the lock: the member being asked may not know this node either, and its own query
-        // back would deadlock.
+        // The lock is held while the other members are asked. Do not wait for it: a member that this node is
+        // asking may not know this node either, and call back to ask about it. Each would then wait for the
+        // other.
         let Ok(mut confirmed) = self.confirmed_callers.try_lock() else { return false };
 
         let claim = (node, name.to_owned());
-        // Accept confirmed callers even once there is a leader. A new leader opens several links, and this
-        // node already has leader contact after the first.
+        // Accept a confirmed caller even if this node now hears a leader. The caller may be that leader: it
+        // opens several links, and its first one gives this node leader contact before the log has told this
+        // node who the caller is.
         if confirmed.contains(&claim) {
             return true;
         }

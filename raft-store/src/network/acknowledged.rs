@@ -40,8 +40,9 @@ pub(super) struct SentAppend {
     vote: VoteOf<TypeConfig>,
     /// The request's last entry, or its previous one if it has none.
     pub(super) last: Option<LogIdOf<TypeConfig>>,
-    /// The member's last acknowledged entry, if that covers the request's previous entry. A conflict response
-    /// then proves that the member lost data.
+    /// The member's last acknowledged entry, if that is the request's previous entry or a later one. The
+    /// member must then have the previous entry. If it answers with a conflict, which says that it does not,
+    /// it has lost data.
     promised: Option<LogIdOf<TypeConfig>>,
 }
 

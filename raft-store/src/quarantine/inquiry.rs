@@ -1,5 +1,8 @@
 //! Brings a node out of quarantine: queries the other voters, adopts their term, and waits for the missing
 //! entries.
+//!
+//! A node is in *quarantine* while its log may lack entries or a vote that it has acknowledged. The other
+//! nodes' highest term and latest entry are the *target* that it must reach to be safe again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -80,6 +83,7 @@ impl Inquiry<'_> {
 
         self.log.clear_doubt().await?;
         self.quarantine.end();
+        // `Store::open` has switched off this node's own candidacy for the time of the quarantine.
         raft.runtime_config().elect(true);
         Ok(())
     }
@@ -104,6 +108,8 @@ impl Inquiry<'_> {
                 None => Some(own_membership.voter_ids().collect()),
             };
 
+            // None means that the node with the most complete log did not send its voters. The next round
+            // asks again.
             if let Some(voters) = voters {
                 let learners = needed_learners(me, &voters, nodes.keys().copied());
                 if let Some(target) = recovery_target(me, &voters, &answers)
@@ -112,9 +118,9 @@ impl Inquiry<'_> {
                     return target;
                 }
 
-                let silent =
+                let unanswered =
                     voters.iter().chain(&learners).filter(|id| **id != me && !answers.contains_key(id));
-                let names = silent.filter_map(|id| nodes.get(id)).map(|node| node.name.clone());
+                let names = unanswered.filter_map(|id| nodes.get(id)).map(|node| node.name.clone());
                 self.quarantine.enter(Stage::Asking(names.collect()));
             }
 

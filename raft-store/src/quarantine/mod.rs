@@ -35,8 +35,9 @@ pub struct Quarantine(Arc<Mutex<Inner>>);
 struct Inner {
     /// Why the node is in quarantine, and how far it has come. None if it is not in quarantine.
     stage: Option<(LogDoubt, Stage)>,
-    /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it
-    /// is safe, and it protects a node that has not noticed its own data loss.
+    /// The latest entry that a leader has reported as committed. Every valid candidate has that entry, so it
+    /// is safe to refuse a vote to one that lacks it. This also holds outside quarantine, in case this node
+    /// has lost entries without noticing.
     committed: LastEntry,
 }
 
@@ -58,7 +59,8 @@ impl Quarantine {
         self.0.lock().stage.is_some()
     }
 
-    /// Returns false until this node has recovered its term, because until then it cannot recognise a stale
+    /// Whether this node may accept entries, snapshots and hand-overs from a leader. A node in quarantine may
+    /// not until it has learned the current term from the others, because it could not recognise a stale
     /// leader.
     pub(crate) fn may_accept_leader(&self) -> bool {
         !matches!(self.0.lock().stage, Some((_, Stage::Asking(_))))
@@ -88,8 +90,8 @@ impl Quarantine {
         let (doubt, stage) = inner.stage.as_ref()?;
 
         let waits_for = match stage {
-            Stage::Asking(silent) if silent.is_empty() => "the other voters".to_owned(),
-            Stage::Asking(silent) => format!("an answer from {}", silent.join(", ")),
+            Stage::Asking(unanswered) if unanswered.is_empty() => "the other voters".to_owned(),
+            Stage::Asking(unanswered) => format!("an answer from {}", unanswered.join(", ")),
             Stage::CatchingUp(needed) => {
                 format!("a leader to send it entry {}", needed.map_or(0, |needed| needed.index))
             }

@@ -1,5 +1,7 @@
 //! Pure rules that decide when enough voters have answered to cover everything a quarantined node may have
 //! lost.
+//!
+//! A node is in *quarantine* while its log may lack entries or a vote that it has acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 

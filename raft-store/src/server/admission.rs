@@ -2,6 +2,8 @@
 //! a valid certificate) may query the cluster's status, and propose commands with a token.
 //!
 //! Raft RPCs are for members only, because appending to the log gives full control of the cluster.
+//!
+//! The *founders* are the nodes with which this node may form a new cluster.
 
 use std::sync::Arc;
 
@@ -45,6 +47,8 @@ impl Server {
             return same_name.map(|(id, name)| identity_mismatch(from, peer, id, &name));
         }
 
+        // If this node does not know the caller, `is_confirmed_member` may ask the other members about it.
+        // `check_link` then refuses a second process that runs as the same member.
         if self.is_known_member(from, peer) || self.members.is_confirmed_member(from, peer).await {
             return self.members.check_link(hello).await.err().map(|objection| objection.to_string());
         }
@@ -79,8 +83,9 @@ impl Server {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));
         }
 
-        // A node without a log accepts only its fellow founders, or the cluster that admitted it. A call from
-        // any other cluster means that a node with this id once had a log and lost it.
+        // A node without a log accepts only its fellow founders, or the cluster that admitted it. If any
+        // other cluster calls it as a member, that cluster knows this node's id, so this node once had a log
+        // and lost it.
         let is_new = {
             // Release the metrics lock before taking it again, or a waiting Raft writer could cause a
             // deadlock.

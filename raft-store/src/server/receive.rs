@@ -50,6 +50,8 @@ impl SnapshotReceiver {
         link: &mut Channel,
     ) -> io::Result<TemporarySnapshot> {
         let is_same = |partial: &PartialSnapshot| partial.meta == *meta && partial.bytes == bytes;
+        // Take the partial file of an earlier transfer. If it belongs to another snapshot, dropping it
+        // deletes it.
         let mut partial = match self.replace_partial(None).filter(is_same) {
             Some(partial) => partial,
             None => {

@@ -55,7 +55,8 @@ impl Store {
         let view = machine.view();
         let log_open = log.watch_open();
 
-        // Start Raft. A node in quarantine holds no elections until it has caught up.
+        // Start Raft. If the log may lack entries that this node has acknowledged (`log.doubt()`), the node
+        // is in quarantine, and holds no elections until it has caught up.
         let connector = Connector {
             transport: options.transport,
             disk: disk.clone(),
@@ -76,6 +77,8 @@ impl Store {
             .await
             .map_err(|error| OpenError::Raft { why: error.into() })?;
 
+        // This node once had a log, but Raft has found none. It could vote twice in one term, so it must not
+        // start.
         if stored.is_member && !raft.is_initialized().await.unwrap_or(true) {
             // Ignore errors here, because the node does not start anyway.
             let _ = raft.shutdown().await;

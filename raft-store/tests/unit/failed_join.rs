@@ -33,9 +33,9 @@ fn absent_node_is_removed_once_its_token_has_expired() {
     for (index, command) in [made, join].into_iter().enumerate() {
         state.apply(index as u64 + 1, &Entry::new(Timestamp(1), command));
     }
-    let peer = |silent| Peer {
+    let peer = |silent_for| Peer {
         address: Default::default(),
-        silent,
+        silent_for,
         has_answered: true,
         behind: 0,
         caught_up_for: Duration::ZERO,

@@ -30,14 +30,14 @@ enum Is {
 
 fn peer(id: u64, is: Is) -> Peer {
     let rules = rules();
-    let silent = match is {
+    let silent_for = match is {
         Is::Well => Duration::ZERO,
         Is::Silent => rules.reachable_within * 2,
         Is::Dead => rules.dead_after,
     };
     let caught_up_for = if is == Is::Well { rules.settle } else { Duration::ZERO };
     let address = NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
-    Peer { address, silent, has_answered: true, behind: 0, caught_up_for, knows_removal: is == Is::Well }
+    Peer { address, silent_for, has_answered: true, behind: 0, caught_up_for, knows_removal: is == Is::Well }
 }
 
 fn observed(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> LeaderView {
@@ -87,7 +87,7 @@ fn a_learner_votes_only_when_it_was_there_and_near_for_a_while() {
     for spoil in [
         (|peer: &mut Peer| peer.caught_up_for = Duration::ZERO) as fn(&mut Peer),
         |peer| peer.behind = MAX_CAUGHT_UP_LAG + 1,
-        |peer| peer.silent = Duration::from_secs(1),
+        |peer| peer.silent_for = Duration::from_secs(1),
     ] {
         let mut observed = good.clone();
         observed.peers.entry(3).and_modify(spoil);
@@ -141,7 +141,7 @@ fn a_removed_voter_is_demoted_then_dropped_and_the_leader_hands_over_first() {
     assert_eq!(decide(&demoted, &rules), Some(Change::Drop(3)));
     demoted.peers.entry(3).and_modify(|peer| peer.knows_removal = false);
     assert_eq!(decide(&demoted, &rules), None);
-    demoted.peers.entry(3).and_modify(|peer| peer.silent = rules.dead_after);
+    demoted.peers.entry(3).and_modify(|peer| peer.silent_for = rules.dead_after);
     assert_eq!(decide(&demoted, &rules), Some(Change::Drop(3)));
     let mut leader = observed(&well(&[1, 2, 3]), &[]);
     leader.removed = BTreeSet::from([ME]);
