@@ -2,6 +2,9 @@
 //!
 //! Nodes of different releases exchange these types, so fields are only appended. A [`SinceFormat`] field has
 //! its default value in a report of an older format.
+//!
+//! Only *peers*, the nodes with the whole state, send a report. A *worker* only runs jobs, and is linked to
+//! one peer, which reports for it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,8 +19,10 @@ use crate::fitness::Obstacle;
 /// Sent between nodes since release 0.3, so the order of fields is fixed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkup {
+    /// What hinders the node's work, such as a full disk.
     pub obstacles: Vec<Obstacle>,
-    /// Why the node's Raft log may lack entries that the node has acknowledged.
+    /// Set while the node is in *quarantine*: its Raft log may lack entries that it has acknowledged, and it
+    /// has not caught up yet. Holds the reason.
     pub quarantine: Option<String>,
     /// The problem with the node's actors, if there is one.
     pub actors: Option<String>,
@@ -28,13 +33,15 @@ pub struct Checkup {
     pub hashes: StateHashes,
     /// Whether the node is the leader, as confirmed by a majority.
     pub leads: bool,
-    /// Members that the node has not heard from. Only the leader reports them.
+    /// Members that the node has not heard from for a while. Only the leader reports them.
     pub silent: Vec<NodeId>,
     /// The problems of the workers that are linked to the node.
     pub workers: WorkerTroubles,
     /// How far the machine's clock is ahead of the cluster's time. 0 if they agree.
     pub clock_error_millis: SinceFormat<4, i64>,
     pub ca: SinceFormat<4, Option<CaStatus>>,
+    /// The copies that the node has turned away. A *copy* is a second process that runs as an existing node,
+    /// for example on a cloned machine.
     pub refused_copies: SinceFormat<4, Vec<RefusedCopy>>,
     /// None if the node's export of traces is off.
     pub traces: SinceFormat<4, Option<TraceStatus>>,
@@ -50,7 +57,7 @@ pub struct TaskReport {
     pub succeeded_at: Option<Timestamp>,
     /// The time and the message of the last error.
     pub error: Option<(Timestamp, String)>,
-    /// None while the task works.
+    /// When the present failures of the task began. None if the task is not failing.
     pub failing_since: Option<Timestamp>,
     /// Whether the task has been failing for long enough to count as a problem.
     pub is_lasting: bool,
@@ -92,7 +99,7 @@ pub enum TraceFailure {
     Refused { at: Timestamp, why: String },
 }
 
-/// The CAs that a node uses, each by its fingerprint.
+/// The certificate authorities (CAs) that a node uses, each by its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaStatus {
     /// The CAs whose certificates the node accepts.
@@ -110,7 +117,9 @@ impl CaStatus {
         }
     }
 
-    /// Returns whether the next step of replacing the CA on `peer` could lock this node out.
+    /// Returns whether this node lags behind `peer` in the replacement of the cluster's CA: its certificate
+    /// is from another CA than that of `peer`, or it does not trust every CA that `peer` trusts. If the
+    /// operator took the next step of the replacement on `peer` now, this node could be locked out.
     #[must_use]
     pub fn is_behind(&self, peer: &Self) -> bool {
         self.issuer != peer.issuer || !self.trusted.is_superset(&peer.trusted)
@@ -125,11 +134,12 @@ pub struct WorkerTroubles {
     pub obstacles: Vec<(NodeId, Obstacle)>,
     /// The workers with wrong clocks. See [`Checkup::clock_error_millis`].
     pub clock_errors: SinceFormat<4, Vec<(NodeId, i64)>>,
-    /// The size of a worker's log that the peer has recently refused, if it still has no room for it.
-    /// Otherwise 0.
+    /// Workers upload their jobs' logs to the peer. If the peer has recently refused such a log for lack of
+    /// disk space, and still has no room for it, this is the log's size. Otherwise 0.
     pub refused_log_bytes: SinceFormat<4, u64>,
-    /// The workers whose CAs lag behind the peer's. See [`CaStatus::is_behind`].
+    /// The workers that lag behind the peer in the replacement of the cluster's CA. Despite the name, they do
+    /// have a CA, but not the same ones as the peer. See [`CaStatus::is_behind`].
     pub without_ca: SinceFormat<4, Vec<NodeId>>,
-    /// The workers' background tasks. If there is no room for all, the healthy ones are left out first.
+    /// The workers' background tasks. If the report has no room for all, the healthy ones are left out first.
     pub tasks: SinceFormat<5, Vec<(NodeId, TaskReport)>>,
 }

@@ -92,8 +92,9 @@ impl Fitness {
         self.all_obstacles().into_iter().filter(Obstacle::makes_unfit).collect()
     }
 
-    /// Returns the obstacles for the node's health report. Those that leave the node fit are included only if
-    /// all peers of a cluster at `release` can decode them.
+    /// Returns the obstacles for the node's health report. `release` is the one that the cluster has agreed
+    /// on. Peers of older releases cannot decode the obstacles that leave a node fit, so those are then left
+    /// out.
     #[must_use]
     pub fn report(&self, release: Release) -> Vec<Obstacle> {
         if release.has(Capability::TaskReports) { self.all_obstacles() } else { self.obstacles() }

@@ -2,6 +2,12 @@
 //! read it.
 //!
 //! Supervisors report each start, failure and stop of their children here.
+//!
+//! A supervisor allows each child a number of restarts within a sliding *window* of time, and *gives up* on a
+//! child that needs more. A child that has used more than half of them is in a *storm*.
+//!
+//! The items with `#[doc(hidden)]` are meant for the supervisor alone. They are `pub` only because this
+//! crate's tests, which are outside the crate, use them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -20,6 +26,7 @@ use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActorStatus {
     Running {
+        /// The number of restarts within the window.
         restarts: usize,
         /// Whether more than half of the allowed restarts are used up, so that the actor is unreliable.
         storm: bool,
@@ -27,12 +34,16 @@ pub enum ActorStatus {
         last: String,
     },
     Restarting {
-        /// Includes the pending restart.
+        /// The number of restarts within the window, including the pending restart.
         restarts: usize,
+        /// Why the actor last ended.
         last: String,
     },
     /// The child or one of its own children was restarted too often. The node exits.
-    GivenUp { last: String },
+    GivenUp {
+        /// Why the supervisor gave up, including the last failure.
+        last: String,
+    },
 }
 
 /// A problem with a node's actors, with a message for operators.
@@ -53,11 +64,13 @@ pub enum ActorProblem {
     #[error("{child} was restarted {restarts} times within {window:?}; last failure: {last}")]
     Storm {
         child: &'static str,
+        /// Restarts within the window.
         restarts: usize,
         window: Duration,
         /// Why the child last ended.
         last: String,
     },
+    /// A supervisor has given up on a child. `last` says why, and includes the last failure.
     #[error("{last}")]
     GivenUp { child: &'static str, last: String },
 }
@@ -83,7 +96,7 @@ pub struct Actor {
     pub status: ActorStatus,
     /// When the actor last started or ended.
     pub since: Timestamp,
-    /// Restarts since this node started.
+    /// All restarts since this node started. In contrast, `status` counts only those within the window.
     pub restarts: u64,
     /// Number of messages in the actor's mailbox. None if they are not counted.
     pub waiting: Option<usize>,
@@ -97,8 +110,8 @@ struct ChildRecord {
     /// When the child last started or ended.
     since: Timestamp,
     total_restarts: u64,
-    /// The restarts that were within the window when the child last ended.
-    restarts: VecDeque<Instant>,
+    /// The times of the restarts that were within the window when the child last ended.
+    restart_times: VecDeque<Instant>,
     last_failure: String,
 }
 
@@ -111,13 +124,13 @@ impl ChildRecord {
             is_given_up: false,
             since: clock::now(),
             total_restarts: 0,
-            restarts: VecDeque::new(),
+            restart_times: VecDeque::new(),
             last_failure: String::new(),
         }
     }
 
     fn recent_restarts(&self, now: Instant) -> usize {
-        self.restarts.iter().filter(|at| now.duration_since(**at) <= self.limit.window).count()
+        self.restart_times.iter().filter(|at| now.duration_since(**at) <= self.limit.window).count()
     }
 
     fn is_storm(&self, restarts: usize) -> bool {
@@ -185,6 +198,7 @@ impl StatusBoard {
     pub fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
         let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
+        // A new record begins as up, so the first start does not count as a restart.
         let new_restarts = if record.is_up { 0 } else { 1 };
         record.is_up = true;
         record.since = clock::now();
@@ -195,22 +209,22 @@ impl StatusBoard {
         update_down_gauge(&inner);
     }
 
-    /// Records that a child ended and will be restarted. `restarts` holds the restart times within the
+    /// Records that a child ended and will be restarted. `restart_times` holds the restarts within the
     /// window, including the pending restart.
     #[doc(hidden)]
     pub fn record_failed(
         &self,
         child: &ChildInfo,
         limit: RestartLimit,
-        restarts: VecDeque<Instant>,
-        last: String,
+        restart_times: VecDeque<Instant>,
+        why: String,
     ) {
         let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         record.is_up = false;
         record.since = clock::now();
-        record.restarts = restarts;
-        record.last_failure = last;
+        record.restart_times = restart_times;
+        record.last_failure = why;
 
         update_down_gauge(&inner);
     }
@@ -264,6 +278,7 @@ impl StatusBoard {
         self.problem_at(Instant::now())
     }
 
+    /// Like `worst_problem`, with the window ending at `now`.
     #[doc(hidden)]
     pub fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
         let inner = self.0.lock();

@@ -44,9 +44,10 @@ impl<'a> KeyHolders<'a> {
     }
 }
 
-/// Returns a key that the node lacks but needs in order to run jobs. A node needs the key that seals the most
-/// secrets. It also needs every other key in use that a majority of members has, provided that some member
-/// has all of these keys.
+/// Returns a key that the node lacks but needs in order to run jobs. A node needs the *main key*, which is
+/// the one that seals the most secrets. It also needs every other key that seals a secret and that a majority
+/// of members has. If no single member has all of those keys, no node could pass, so then only the main key
+/// is needed.
 #[must_use]
 pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<KeyId> {
     let holders = KeyHolders::new(state, node, own);

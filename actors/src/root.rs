@@ -96,7 +96,8 @@ pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
     start_tree(parts, None).await
 }
 
-/// Starts only the runners. `peer` answers their heartbeats.
+/// Starts only the runners, as a worker needs. `peer` passes their heartbeats to the peer that the worker is
+/// linked to.
 ///
 /// # Errors
 /// Fails like [`start`].
@@ -104,7 +105,8 @@ pub async fn start_worker(parts: ActorDependencies, peer: Handler) -> Result<Han
     start_tree(parts, Some(peer)).await
 }
 
-/// `peer` is set only on a worker, and then takes all its requests.
+/// `peer` is set only on a worker. It then handles all requests of the worker's actors, in place of the
+/// `RequestRouter`.
 async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<Handle, StartError> {
     let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
     let node = runner.facts.node;
@@ -162,7 +164,8 @@ async fn remove_half_written_blobs(storage: &ClusterStorage) {
     }
 }
 
-/// Builds the task that maintains the copies of blobs, and the index of provenance statements.
+/// Builds the task that keeps blobs (stored logs, artifacts and caches) replicated, and maintains the index
+/// of provenance statements.
 fn blob_keeper(storage: ClusterStorage) -> Child {
     keeper("blob keeper", storage, |storage| {
         Box::pin(async {
@@ -174,7 +177,7 @@ fn blob_keeper(storage: ClusterStorage) -> Child {
     })
 }
 
-/// Builds the task that maintains the copies of growing logs.
+/// Builds the task that keeps the logs of running attempts replicated.
 fn log_keeper(storage: ClusterStorage) -> Child {
     keeper("log keeper", storage, |storage| Box::pin(storage.maintain_logs()))
 }
@@ -279,6 +282,7 @@ impl Handle {
         let boot = Some(self.boot);
 
         async move {
+            // `until` is the drain's deadline, at which the node stops the attempts that still run.
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
             commit_drain(&replica, SetDrain { node, drain: true, until, boot }.into()).await?;

@@ -362,8 +362,9 @@ fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
     state.slots.iter_mut().enumerate().find(|(_, slot)| runs_actor(slot))
 }
 
-/// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted: all
-/// levels use the same time window, so an upper level would never see enough restarts to give up itself.
+/// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted. The
+/// lower supervisor needs many restarts before each time that it gives up, and all levels count within the
+/// same time window. So this level would see too few failures in a window ever to give up itself.
 fn is_escalation(error: &ActorProcessingErr) -> bool {
     let failure = error.downcast_ref::<Failure>();
     matches!(failure, Some(Failure::TooOften { .. } | Failure::Escalated { .. }))

@@ -1,7 +1,9 @@
 //! Runs one watcher for each connection to a forge, so that a slow forge delays no other.
 //!
-//! The watchers themselves are in `forge_sync`. They try credentials, enable repositories, follow renames and
-//! compare refs. A watcher serves one version of its connection, and is replaced when the connection changes.
+//! A *connection* holds the credentials for one forge, and a repository that was enabled through it has a
+//! `link` to it. The watchers themselves are in `forge_sync`. They try credentials, enable repositories,
+//! follow renames and compare refs. A watcher serves one version of its connection, and is replaced when the
+//! connection changes.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -32,7 +34,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
 
         // Forget the failures of connections and repositories that are gone.
         leader.tasks().retain_subjects(Task::Connections, |name| connections.contains(&Arc::from(name)));
-        leader.retain_repos(Task::RepoChecks, |state, id, _| {
+        leader.forget_repo_failures_unless(Task::RepoChecks, |state, id, _| {
             state.repo_status(id).link.is_some_and(|link| !link.is_missing)
         });
 

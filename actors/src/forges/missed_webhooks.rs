@@ -20,11 +20,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leader::LeaderContext;
 
-/// How long to wait after a refusal, which means that the token may not manage webhooks.
+/// How long to wait after the forge has refused a check, which means that the token may not manage webhooks.
 const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
-/// How often the task looks for due checks in each interval. That honours short retry delays, such as
-/// GitLab's after five requests in a minute. It also lets a new leader check soon, for webhooks that were
-/// missed without a leader.
+/// How often the task looks for due checks within one configured check interval. Looking more than once lets
+/// it honour retry delays that are shorter than the interval, such as the one that GitLab asks for after five
+/// requests in a minute. It also lets a new leader soon fetch the webhooks that were missed while there was
+/// no leader.
 const TICKS_PER_INTERVAL: u32 = 10;
 /// While a repository misses no webhooks, its check interval grows up to this multiple of the configured one.
 const MAX_INTERVAL_FACTOR: u32 = 12;
@@ -83,7 +84,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
 
         let state = leader.replica.state();
         checks.retain(|repo, _| state.repos.contains(repo));
-        leader.retain_repos(Task::MissedWebhooks, |_, _, repo| has_token(repo));
+        leader.forget_repo_failures_unless(Task::MissedWebhooks, |_, _, repo| has_token(repo));
 
         let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| has_token(repo)).collect();
         for (id, repo) in repos {
@@ -135,6 +136,7 @@ impl CheckError {
         match self {
             Self::SealedToken(_) => false,
             Self::NoWebhook => true,
+            // The forge has refused for good, as it does if the token lacks the right.
             Self::Forge(failed) => failed.retry_after().is_none(),
         }
     }
@@ -168,7 +170,7 @@ async fn resend_missed(
         return Ok(0);
     };
 
-    // An App has one webhook for all repositories. The connection's watcher checks that one.
+    // A GitHub App has one webhook for all repositories. `connection_watchers` has that one checked.
     let has_connection = leader.replica.state().repo_status(id).link.is_some();
     if has_connection && forge.connects_as_app() {
         return Ok(0);

@@ -1,4 +1,8 @@
 //! Polls the git servers of the repositories that ask for it, to find changed refs without a webhook.
+//!
+//! A *poll* lists the branches and tags on the server, and proposes a build for each one that has changed.
+//! `forge_sync` does that. This task decides when each repository is polled, and reports failed polls to the
+//! health checks.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -29,6 +33,7 @@ struct Poll {
 #[derive(Default)]
 struct PollSchedule {
     running: HashSet<RepoId>,
+    /// A repository without an entry is due at once.
     last_started: HashMap<RepoId, Instant>,
     /// The repositories whose last poll has failed, each with the version of its settings at that time.
     failed: HashMap<RepoId, Fence>,
@@ -36,7 +41,8 @@ struct PollSchedule {
 
 pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let Some(mirrors) = leader.options.mirrors.clone() else {
-        // There is nothing to do, but a task that ends early counts as failed.
+        // Only tests have no mirrors. Wait although there is nothing to do, because the supervisor takes a
+        // task that ends early for failed.
         stop.cancelled().await;
         return Ok(());
     };
@@ -57,8 +63,10 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
 
         let state = leader.replica.state();
         schedule.forget_outdated(&state);
-        leader.retain_repos(Task::Polling, |state, id, repo| {
-            *repo.poll_seconds > 0 && state.repo_status(id).inactivity.is_none()
+        leader.forget_repo_failures_unless(Task::Polling, |state, id, repo| {
+            let wants_polls = *repo.poll_seconds > 0;
+            let starts_runs = state.repo_status(id).inactivity.is_none();
+            wants_polls && starts_runs
         });
 
         for poll in schedule.due_polls(&state) {
@@ -75,7 +83,8 @@ impl PollSchedule {
     fn forget_outdated(&mut self, state: &ClusterState) {
         self.last_started.retain(|id, _| state.repos.contains(id));
 
-        // New settings may mend a failure, so they are tried at once.
+        // New settings may mend a failure, so the next poll should not wait for the interval. Removing the
+        // repository from `last_started` makes it due at once.
         let has_changed = |id: &RepoId, version: &mut Fence| {
             state.repos.get(id).is_none_or(|repo| repo.version != *version)
         };
@@ -110,13 +119,15 @@ impl PollSchedule {
     /// Records a poll's result here, and for the health checks.
     fn record_end(&mut self, leader: &LeaderContext, poll: Poll, result: &Result<(), Error>) {
         self.running.remove(&poll.repo);
-        let had_failed = self.failed.remove(&poll.repo).is_some();
+        let has_previous_poll_failed = self.failed.remove(&poll.repo).is_some();
         if result.is_err() {
             self.failed.insert(poll.repo, poll.version);
         }
 
-        // A single refusal means that a webhook or another node was faster.
-        if !had_failed && matches!(result, Err(Error::Refused(_))) {
+        // `Refused` means that the cluster has rejected what the poll proposed, usually because a webhook or
+        // another node has reported the same change first. That is no fault, so the health checks learn of a
+        // refusal only if the poll before it has failed too.
+        if !has_previous_poll_failed && matches!(result, Err(Error::Refused(_))) {
             return;
         }
         if let Some(repo) = leader.replica.state().repos.get(&poll.repo) {

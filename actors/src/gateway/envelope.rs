@@ -1,4 +1,7 @@
 //! The messages between nodes and their encoding. Every request has one reply, which may be a refusal.
+//!
+//! A *boot* id identifies one start of a node's process. A *fence* is the index of the log entry that gave an
+//! attempt or a delivery to a node.
 
 use attempt::shells::{InputResult, ShellInput};
 use cluster_state::UnavailableNodes;
@@ -108,6 +111,7 @@ pub enum Answer {
     /// The request was carried out or started, or nothing was left to do.
     Done,
     Lease(GrantedLease),
+    /// The nodes that currently get no jobs, with the reasons.
     Absences(UnavailableNodes),
     Checkup(Box<Checkup>),
     ShellInput(InputResult),

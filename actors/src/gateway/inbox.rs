@@ -1,5 +1,8 @@
 //! The only actor that other nodes can reach. It receives encoded requests and replies with encoded outcomes.
-//! Peers find it through a ractor process group, not by name.
+//! Peers find it through a ractor process group (a named set of actors), not by its own name.
+//!
+//! A *ticket* is a secret that this node gives to a peer in an *introduction*. The peer includes it in its
+//! requests, to prove who has sent them.
 
 use std::sync::Arc;
 
@@ -102,7 +105,8 @@ impl Inbox {
             return Ok(request);
         }
 
-        // A sender without a ticket is only early: its introduction has not arrived yet.
+        // A sender without a ticket is no impostor, only early: it has not received the introduction from
+        // this node yet.
         if ticket != NO_TICKET {
             tickets.count_refusal();
             tracing::warn!(%node, "refused a request sent on behalf of another node");

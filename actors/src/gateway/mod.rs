@@ -5,6 +5,11 @@
 //! passes it to that node's [`Handler`]. The request is in an [`envelope`], with one of the [`tickets`] that
 //! prove who has sent it.
 //!
+//! A *link* is a TLS connection between two nodes, and a *session* is what the library ractor_cluster runs on
+//! a link. A *process group* is ractor's term for a named set of actors, and has nothing to do with the
+//! operating system. Sessions tell other nodes about the members of such groups. Each inbox joins a group
+//! named after its node, and callers find it there.
+//!
 //! This is the only module that uses ractor_cluster. Its sessions run over links that `transport` has
 //! accepted or dialled, so every session has a verified certificate. ractor_cluster's own plaintext listener
 //! cannot be switched off. It is bound to the loopback address, and every session that arrives there is
@@ -132,14 +137,14 @@ pub struct PeerLinks {
 }
 
 impl Gateway {
-    /// Creates a gateway and the supervised task that manages its sessions. If `wire` is None, the gateway
-    /// reaches only this node.
+    /// Creates a gateway and the supervised task that manages its sessions. Without `links`, there is no such
+    /// task, and every answer has to come from `handler`.
     #[must_use]
     pub fn new(
         options: Options,
         replica: SharedReplica,
         handler: Handler,
-        wire: Option<PeerLinks>,
+        links: Option<PeerLinks>,
     ) -> (Self, Option<Child>) {
         let inner = Inner {
             options,
@@ -151,7 +156,7 @@ impl Gateway {
         };
         let gateway = Self { inner: Arc::new(inner) };
 
-        let child = wire.map(|wire| sessions::child(gateway.clone(), wire));
+        let child = links.map(|links| sessions::child(gateway.clone(), links));
         (gateway, child)
     }
 
@@ -164,7 +169,8 @@ impl Gateway {
         let timeout = self.inner.options.call_timeout;
         let me = self.inner.options.me;
 
-        // A worker has no sessions. Its own handler passes every request to its peer.
+        // A worker (a node that only runs jobs) has no sessions. Its own handler passes every request on to
+        // the peer that the worker is linked to.
         let is_for_own_handler = node == me || self.inner.replica.state().is_worker(me);
         let outcome = if is_for_own_handler {
             let work = (self.inner.handler)(request);
@@ -237,7 +243,7 @@ enum InboxCallError {
 }
 
 /// Sends a request to the inbox in `group` that is reached through `session`. Other members of the group are
-/// ignored, because a peer could have joined another node's group.
+/// ignored: any node can put an actor into any group, and only the session proves which node the actor is on.
 async fn call_inbox(
     group: &str,
     session: SessionId,

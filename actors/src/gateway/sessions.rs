@@ -4,8 +4,8 @@
 //! each pair of nodes, the one whose name sorts first dials. Then:
 //!
 //! 1. The [`SessionManager`] hands the link to `ractor_cluster`'s node server, under a unique label.
-//! 2. The server reports the session's progress to [`SessionEvents`]. That finds the peer's certificate by
-//!    the label, and kills the session unless the peer presents the name in it.
+//! 2. The server reports the session's progress to [`SessionEvents`], which finds the peer's certificate by
+//!    the label. It kills the session unless the peer introduces itself with the name in that certificate.
 //! 3. The manager pings the ready session regularly, and closes it if answers stop. `ractor_cluster` does not
 //!    detect dead peers.
 
@@ -196,11 +196,11 @@ fn parse_session_name(presented: &str) -> Option<(&str, BootId)> {
 }
 
 /// Builds the supervised task that keeps the sessions.
-pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
-    let incoming = Arc::new(tokio::sync::Mutex::new(wire.incoming));
+pub(super) fn child(gateway: Gateway, links: PeerLinks) -> Child {
+    let incoming = Arc::new(tokio::sync::Mutex::new(links.incoming));
     Child::task("sessions", move |stop| {
         let gateway = gateway.clone();
-        let dialer = wire.dialer.clone();
+        let dialer = links.dialer.clone();
         let incoming = Arc::clone(&incoming);
         Box::pin(async move {
             // The lock only hands the receiver from one start of this task to the next, so nobody waits for
@@ -253,8 +253,8 @@ struct SessionManager {
 }
 
 impl Drop for SessionManager {
-    /// Kills the server and inbox actors. After a panic they would keep running, and their replacements would
-    /// not be found.
+    /// Kills the server and inbox actors. After a panic of the manager they would keep running, and other
+    /// nodes would not find the actors that the restarted manager starts.
     fn drop(&mut self) {
         self.server.kill();
         self.inbox.kill();

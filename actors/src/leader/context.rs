@@ -32,16 +32,21 @@ impl LeaderContext {
         &self.storage.parts().tasks
     }
 
-    /// Proposes a command, and records the result for `task`. A refusal counts as a success: it only means
-    /// that the state has moved on.
+    /// Proposes a command, and records the result for the health checks under `task`. A refusal counts as a
+    /// success: it only means that the state has changed since the caller read it.
     pub(crate) async fn propose(&self, task: Task, command: Command) -> Result<Reply, ProposeError> {
         let proposed = self.replica.propose(command).await;
         self.tasks().record(task, &proposed);
         proposed
     }
 
-    /// Forgets the failures that `task` has recorded for repositories which it no longer serves.
-    pub(crate) fn retain_repos(&self, task: Task, is_served: impl Fn(&ClusterState, RepoId, &Repo) -> bool) {
+    /// Removes from the health checks the failures that `task` has recorded for repositories, except for
+    /// those that still exist and that `is_served` accepts. No later success would end the other failures.
+    pub(crate) fn forget_repo_failures_unless(
+        &self,
+        task: Task,
+        is_served: impl Fn(&ClusterState, RepoId, &Repo) -> bool,
+    ) {
         let state = self.replica.state();
         self.tasks().retain_subjects(task, |name| {
             let found = name.parse().ok().and_then(|name| state.find_repo(&name));

@@ -189,6 +189,7 @@ impl State {
         let actor = Supervisor::new(self.arguments.policy.clone());
         let (supervisor, _) = Actor::spawn_linked(None, actor, children(&leader), myself.get_cell()).await?;
 
+        // From now on, the heartbeats of nodes renew this term's leases.
         self.arguments.heartbeats.open(&leader.leases);
         self.running = Some(RunningTerm {
             heartbeats: self.arguments.heartbeats.clone(),
@@ -250,8 +251,8 @@ async fn confirm(replica: &SharedReplica, pause: Duration) -> Instant {
 /// Lists the leader's children in the order in which they start. Their names appear in metrics.
 fn children(leader: &LeaderContext) -> Vec<Child> {
     let leases = task(leader, "leases", leases::run);
-    // A cluster that was restored for a drill must show its backup unchanged. Every other child starts, sends
-    // or deletes something.
+    // A *drill* restores a backup in order to test it, while the real cluster lives on. Such a cluster must
+    // show its backup unchanged, and every child but `leases` starts, sends or deletes something.
     if leader.replica.state().is_drill() {
         return vec![leases];
     }

@@ -1,9 +1,11 @@
 //! Tells nodes which attempts to start and cancel.
 //!
-//! A request is sent as soon as an effect asks for it. It is repeated while the node's heartbeat disagrees
-//! with the replicated state, so all requests are idempotent.
+//! A request is sent as soon as an effect (a notice of the state machine about an applied entry) asks for it.
+//! It is repeated while the node's heartbeat disagrees with the replicated state, so all requests are
+//! idempotent. The planner calls such a request a *correction*.
 //!
-//! The dispatcher sees every effect, so it also records the metrics of how long jobs wait and run.
+//! The dispatcher sees every effect, so it also records the metrics of how long jobs wait and run, and of how
+//! long a node takes to carry out an *intent*: a committed cancel, pause or resume.
 
 use std::collections::HashSet;
 
@@ -102,7 +104,8 @@ impl Dispatcher {
 
     /// Asks a node to start or cancel an attempt, unless the same request is under way.
     fn send(&mut self, node: NodeId, correction: Correction) {
-        // A worker needs no request. Its peer sends it each change of the state at once, and it acts on that.
+        // A worker needs no request. Its peer sends it each change of the state at once, and the worker
+        // starts and cancels its attempts by that state.
         if self.leader.replica.state().is_worker(node) {
             return;
         }
@@ -130,8 +133,9 @@ impl Dispatcher {
 
     /// Tells the lease table how attempts end. A node that fails one gets no jobs during a cooldown.
     fn update_cooldown(&self, state: &ClusterState, effect: &Effect) {
-        let started = self.leader.leases.with_table(|table, now| table.observe_effect(state, effect, now));
-        if let Some((node, cooldown)) = started {
+        let new_cooldown =
+            self.leader.leases.with_table(|table, now| table.observe_effect(state, effect, now));
+        if let Some((node, cooldown)) = new_cooldown {
             tracing::info!(%node, rest = ?cooldown, "node failed an attempt; placing no jobs there for a while");
         }
     }

@@ -133,6 +133,7 @@ pub fn plan_actions(
         }
 
         // Follow up on the line's expansions in progress.
+        // One that began at most `MAX_BLOCKING` ago keeps the line's next delivery waiting.
         let mut is_blocked = false;
         for &PendingDelivery { id, delivery } in &line {
             let DeliveryState::Expanding { node, fence, since } = delivery.state else { continue };
@@ -206,12 +207,14 @@ fn next_delivery<'a>(
     let index = first_new.or_else(|| line.iter().position(is_due))?;
     let candidate = line[index];
 
-    // Nodes of the first release refuse to retry a delivery before its time.
+    // The rest of this function may pick a delivery whose retry is not due yet. Nodes of the first release
+    // refuse that, so their clusters go without it.
     if !release.has(Capability::DeliveryOrder) {
         return Some(candidate);
     }
 
-    // Each older delivery gets one more try before the candidate overtakes it.
+    // Each older delivery gets one more try before the candidate overtakes it. It has had that try once its
+    // last try has ended at or after the time when the candidate became due.
     let due_at = candidate.due_at()?;
     let older = line[..index].iter().find(|older| older.last_tried_at().is_some_and(|at| at < due_at));
     Some(older.copied().unwrap_or(candidate))

@@ -67,7 +67,8 @@ impl Leases {
         self.with_table(|table, _| table.heartbeats())
     }
 
-    /// Records that a quorum has confirmed this leader. The table limits new leases by the last confirmation.
+    /// Records that a quorum has confirmed this leader. The table shortens each new lease by the time since
+    /// the last confirmation, because another leader may have been elected since then.
     pub fn confirm(&self, check_began: Instant) {
         self.with_table(|table, _| table.confirm(check_began.duration_since(self.began)));
     }

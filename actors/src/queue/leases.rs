@@ -38,10 +38,11 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
         }
         leader.leases.confirm(check_began);
 
-        // While this leader had no quorum, the nodes could not renew their leases.
-        let time_without_quorum = last_confirmed.elapsed();
+        // While this leader had no quorum, the nodes could not renew their leases. After a long gap, do not
+        // declare them lost for that: `restart` counts the silence of each node afresh, as a new leader does.
+        let time_since_confirmation = last_confirmed.elapsed();
         last_confirmed = Instant::now();
-        if time_without_quorum > leader.options.lease / 2 {
+        if time_since_confirmation > leader.options.lease / 2 {
             tracing::info!("this leader has its quorum again; giving all nodes time to report");
             leader.leases.with_table(|table, _| table.restart());
         }

@@ -49,7 +49,8 @@ pub(crate) struct State {
     tasks: Tasks<Message>,
     /// The log index that the last plan covered. A later entry triggers the next plan.
     applied: LogIndex,
-    /// None before the first plan, and while a plan is being made.
+    /// Keeps what it has learned about the queue from one plan to the next. None before the first plan, and
+    /// while the planning task has it.
     planner: Option<Box<Planner>>,
     /// The time to wait before the next plan, so that it covers a burst of changes.
     pause: Duration,
@@ -146,6 +147,7 @@ impl State {
         let state = self.leader.replica.state();
         let now = clock::now().max(state.now);
 
+        // A queued job becomes *due* once it has waited so long that new jobs can no longer overtake it.
         let due_times = self.planner.as_ref().and_then(|planner| planner.due_times());
         let (first_due, last_due) = due_times.unwrap_or((now, now));
         gauge!(QUEUE_OVERDUE).set(seconds_between(first_due, now));
@@ -196,8 +198,8 @@ async fn plan_round(
         histogram!(PLAN_SECONDS).record(took);
     }
 
-    // A plan is premature if it preempts jobs while nodes that may have room have yet to contact a new
-    // leader.
+    // A new leader has not heard from all nodes at first, and those nodes may have room. A plan that preempts
+    // jobs during that time is *premature*, and is dropped.
     let is_premature =
         leader.leases.with_table(|table, _| table.is_premature(&plan, &state, &candidates, candidates_at));
     drop(state);

@@ -58,7 +58,7 @@ struct BackoffScan {
 pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = leader.replica.effects();
     let mut known_invalid = BTreeSet::new();
-    let mut last_expiry = None::<Instant>;
+    let mut last_expiry_search = None::<Instant>;
 
     loop {
         let state = leader.replica.state();
@@ -83,8 +83,8 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             }
         }
 
-        if last_expiry.is_none_or(|at| at.elapsed() >= EXPIRY_INTERVAL) {
-            last_expiry = Some(Instant::now());
+        if last_expiry_search.is_none_or(|at| at.elapsed() >= EXPIRY_INTERVAL) {
+            last_expiry_search = Some(Instant::now());
             if stop.run_until_cancelled(expire_jobs(&leader, now)).await.is_none() {
                 return Ok(());
             }

@@ -1,5 +1,5 @@
-//! Announces which images and sources this node has, so that the planner can prefer it for jobs that need
-//! them.
+//! Announces this node's *contents*: the images and the sources of repositories that are on its disk. The
+//! planner prefers the node for jobs that need them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! State shared by the runners, their supervisor and the background tasks.
+//!
+//! The node's *lease* is its time-limited right to run attempts. A *drain* keeps new jobs off the node, and
+//! may have a deadline at which the node stops the attempts that still run. A *fence* is the index of the log
+//! entry that placed an attempt.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,12 +30,12 @@ use super::options::Options;
 use crate::mailbox::{Address, AddressSlot};
 use crate::replica::SharedReplica;
 
-/// Grace period after a drain deadline, measured on the local clock. The node that timestamps the reports may
-/// have a slower clock.
+/// When the local clock is used to tell that a drain deadline is over, the node waits this much longer. The
+/// node that timestamps its reports may have a slower clock.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// A cleanup that takes longer than this is slow. Until then, the next job may as well wait for the slot on
-/// this node.
+/// A cleanup that takes longer than this is slow. While a cleanup is younger, the leader may place the next
+/// job on this node, where it waits for the slot.
 const SLOW_CLEANUP: Duration = Duration::from_secs(1);
 
 /// State shared by all actors and tasks of this module.
@@ -44,7 +48,7 @@ pub(super) struct RunnerContext {
     pub(super) active_runners: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
     /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
-    /// Like `deadline`, for the attempts of jobs that are safe to run twice. Never earlier than that.
+    /// Like `deadline`, for the attempts of jobs that are safe to run twice. Never earlier than `deadline`.
     pub(super) safe_job_deadline: watch::Sender<Option<Instant>>,
     /// Calculates how much earlier than the leader this node treats its lease as expired.
     pub(super) margin: Margin,
@@ -75,8 +79,8 @@ pub(super) struct ActiveRunner {
     /// Whether the job is safe to run twice. Its attempt then ends at `safe_job_deadline` instead of
     /// `deadline`.
     pub(super) is_safe: bool,
-    /// Kills the attempt immediately. A mailbox message could arrive only after the lease is renewed, which
-    /// would let the attempt keep running.
+    /// Kills the attempt immediately. This is a token and not a message, because a message could wait in the
+    /// mailbox until the lease has been renewed, and the attempt would then keep running.
     pub(super) kill: CancellationToken,
     /// When this node saw that the replicated state no longer has the attempt here. The state counts its slot
     /// as free from then on.
@@ -159,8 +163,8 @@ impl RunnerContext {
         Ok(())
     }
 
-    /// Waits while this node has a secret key and the cluster knows of none. The artifacts of a job that
-    /// ended meanwhile would never be signed.
+    /// Waits while this node has a key for secrets, but no node has announced one to the cluster yet. Until
+    /// then the cluster cannot sign, so the artifacts of a job that ended meanwhile would never be signed.
     pub(super) async fn wait_for_first_key(&self) {
         let mut applied = self.replica.applied();
         let is_pending = || {

@@ -3,10 +3,12 @@
 //! 1. [`run_attempt`] runs the attempt, and reports its progress. A panic here fails the attempt, never the
 //!    node.
 //! 2. [`store_and_report`] stores the result on disk, so that it survives a restart.
-//! 3. [`report_and_clean`] waits for copies of the output, and reports the result until it is applied. Then
-//!    it removes the attempt's containers and files, and the stored result.
+//! 3. [`report_and_clean`] waits until the attempt's log and artifacts are replicated, and reports the
+//!    result until it is applied. Then it removes the attempt's containers and files, and the stored result.
 //!
 //! Cleaning up is idempotent. It also runs earlier if the disk is low, or if a stage takes long.
+//!
+//! The calls of `faults` let tests inject faults at those places. They do nothing in other builds.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -28,8 +30,9 @@ use super::messages::SupervisorMessage;
 use crate::metrics::ATTEMPTS;
 use crate::supervisor::panic_message;
 
-/// If copying an attempt's output takes longer than this, the slot is freed before the attempt's end is
-/// reported. Most copies finish sooner, so they avoid the extra Raft entry.
+/// If replicating an attempt's output takes longer than this, the slot is freed before the attempt's end is
+/// reported. That needs a Raft entry of its own, which most attempts avoid because their output is replicated
+/// sooner.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
 
 /// On a low disk, the report waits this long for the cleanup. A hanging engine must not keep the job from
@@ -105,8 +108,9 @@ async fn store_result(context: &RunnerContext, end: &AttemptReport) -> std::io::
     blocking(move || store(&root, &end)).await
 }
 
-/// Cleans up before the result is reported, if a disk is low. Sealing the log and committing the result may
-/// need the space, and the commit gives the slot to the next job.
+/// Cleans up before the result is reported, if a disk is low on space. Storing the finished log and
+/// committing the result may need that space. So may the next job, which gets the slot as soon as the result
+/// is committed.
 pub(super) async fn clean_if_disk_is_low(context: &RunnerContext, end: &AttemptReport) {
     if context.work.is_disk_low() {
         clean_early(context, end).await;

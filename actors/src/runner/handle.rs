@@ -36,6 +36,7 @@ pub struct RunnerStatus {
 
 /// What a heartbeat tells the leader about this node's slots.
 pub(super) struct Offer {
+    /// The attempts that have a runner on this node.
     pub(super) holdings: Vec<HeldAttempt>,
     pub(super) free_slots: u16,
 }
@@ -83,9 +84,10 @@ impl Runners {
 
     /// Returns the attempts and the number of free slots for a heartbeat.
     ///
-    /// The leader places jobs on a node whose attempts and free slots add up to all its slots. It takes the
-    /// slot of an ended attempt as free. But a job cannot start while all slots are occupied, so the attempts
-    /// that are slow to clean are then left out. The sum falls short, and the leader places nothing here.
+    /// The leader places jobs only on a node whose attempts and free slots add up to all its slots. It counts
+    /// the slot of an ended attempt as free, although this node may still be cleaning it up. If all slots are
+    /// occupied and a cleanup is slow, a new job would be stuck here. So in that case the attempts that are
+    /// slow to clean are left out of the list. The sum then falls short, and the leader places nothing here.
     pub(super) fn offer(&self) -> Offer {
         let slots = usize::from(self.context.options.facts.capacity.slots);
         let runners = self.context.active_runners();
@@ -162,7 +164,8 @@ impl Runners {
         if supervisor.send(message) { Ok(()) } else { Err(Rejection::Unavailable) }
     }
 
-    /// Kills, cancels, pauses or resumes each attempt as the replicated state requires. Idempotent.
+    /// Kills, cancels, pauses or resumes each attempt as the replicated state requires. On a worker, also
+    /// starts the attempts that are placed here. Idempotent.
     pub(super) fn sync_with_state(&self) {
         let state = self.context.replica.state();
         let node = self.context.options.facts.node;
@@ -247,6 +250,7 @@ impl Runners {
         self.context.safe_job_deadline.send_replace(Some(Instant::now()));
         self.context.deadline.send_replace(Some(Instant::now()));
 
+        // A *survivor* is an attempt that still has a container or a directory on this node.
         let mut rounds = ticker(KILL_INTERVAL);
         loop {
             rounds.tick().await;

@@ -1,9 +1,10 @@
 //! Registers this process with the cluster, then sends heartbeats to the leader that name the attempts it
 //! holds.
 //!
-//! The lease starts when the heartbeat is sent and is shortened by a safety margin ([`super::margin`]), so it
-//! expires on this node before it expires on the leader. Before each heartbeat, the node kills any attempts
-//! that are no longer placed on it, whatever lease the leader then grants.
+//! The leader answers each heartbeat with a *lease*: the right to run attempts for a limited time. The lease
+//! starts when the heartbeat is sent and is shortened by a safety margin ([`super::margin`]), so it expires
+//! on this node before it expires on the leader. Before each heartbeat, the node kills any attempts that are
+//! no longer placed on it, whatever lease the leader then grants.
 
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ async fn beat(runners: &Runners, gateway: &Gateway, registration: &mut Registrat
 async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) -> bool {
     let record_failure = |why: &str| context.tasks().record_failure(Task::Registration, "", why);
 
-    // Listing the attempts shows whether the executor works.
+    // The list of attempts is not needed here. Asking for it only shows whether the executor works.
     if let Err(error) = context.work.survivors().await {
         record_failure(&format!("the executor does not answer: {error}"));
         return false;
@@ -162,6 +163,7 @@ fn extend_lease(context: &RunnerContext, sent: Instant, lease: Duration) {
         return;
     }
 
+    // `perceived_lease` returns its argument, unless a test has planted a fault.
     let deadline = sent + faults::perceived_lease(usable);
     let safe_job_deadline = deadline.max(sent + context.options.safe_job_time);
     // Set `deadline` last, because its change wakes the runner supervisor, which then reads both.

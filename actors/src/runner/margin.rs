@@ -1,5 +1,6 @@
-//! Calculates the safety margin: how much earlier than the leader this node treats its lease as expired. The
-//! configured margin is increased if measurements show that it is too short.
+//! Calculates the safety margin: how much earlier than the leader this node treats its lease (its
+//! time-limited right to run attempts) as expired. The configured margin is increased if measurements show
+//! that it is too short.
 //!
 //! Two things can make a margin too short. If this node's clock runs slower than the leader's, the lease
 //! lasts longer here than there. If the machine stalls, attempts end too late. The clock is compared with the

@@ -28,7 +28,7 @@ pub(super) enum SupervisorMessage {
 #[derive(Debug)]
 pub(super) struct Leftovers {
     pub(super) results: Vec<StoredResult>,
-    /// The attempts that still exist in the executor.
+    /// The attempts that still have a container or a directory on this node.
     pub(super) survivors: Vec<Survivor>,
 }
 

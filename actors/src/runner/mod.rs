@@ -4,8 +4,9 @@
 //! and an [`attempt_runner`], whose work is in [`execution`]. The supervisor also expands deliveries, and
 //! adopts the attempts that have survived a restart.
 //!
-//! Attempts may run only while the node has a lease, which [`heartbeat`] renews. [`children`] lists the other
-//! tasks.
+//! Attempts may run only while the node has a *lease*: a time-limited right from the leader, which
+//! [`heartbeat`] renews. The node treats its lease as expired a little earlier than the leader does, and that
+//! difference is the safety *margin*. [`children`] lists the other tasks.
 
 mod attempt_runner;
 mod contents;
@@ -33,24 +34,34 @@ pub use handle::{RunnerStatus, Runners};
 pub use options::Options;
 
 /// Builds the supervised actors and tasks that run attempts. The heartbeat task starts before the runners,
-/// because they need its lease. The names appear in metrics.
+/// because they need its lease.
+///
+/// The names are labels of metrics, so they stay as they are, even where a module has another name.
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowSources) -> Vec<Child> {
     let gateway = gateway.clone();
     vec![
+        // Measures how long this process stalls, so that the lease's margin can grow to match.
         task(runners, "stalls", |runners, stop| margin::measure_stalls(runners.context.margin, stop)),
+        // Passes pauses and cancels from the replicated state to the runners.
         task(runners, "heed", state_watcher::run),
+        // Registers the node, and renews its lease.
         task(runners, "heart", move |runners, stop| heartbeat::run(runners, gateway.clone(), stop)),
         runner_supervisor(runners.clone(), sources.clone()),
+        // Removes the containers and files that no attempt owns any more.
         task(runners, "reaper", reaper::run),
+        // Deletes the files of ended attempts, and whatever exceeds the disk's budget.
         task(runners, "disk space", |runners, stop| async move {
             runners.context.work.free_space(stop).await;
             Ok(())
         }),
+        // Unpacks checkouts and caches, and starts containers, before jobs ask for them.
         task(runners, "preparation", |runners, stop| async move {
             runners.context.work.prepare_for_jobs(stop).await;
             Ok(())
         }),
+        // Tells the cluster this node's pool, attributes, taints, disk space and devices.
         task(runners, "traits", |runners, stop| until_stopped(stop, properties::announce(runners.context))),
+        // Tells the cluster which images and repositories are on this node's disk.
         task(runners, "contents", |runners, stop| until_stopped(stop, contents::announce(runners.context))),
     ]
 }

@@ -4,6 +4,8 @@
 //!
 //! A sweep first lists the local files, then waits until the local state has caught up with the leader.
 //! Anything that is listed but missing from that state has therefore been deleted, and is not just too new.
+//!
+//! A *survivor* is an attempt that has a container or a directory on this node, whether or not it has ended.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -72,9 +74,11 @@ pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(),
             continue;
         }
 
+        // `watch` only lets the health checks notice a sweep that takes too long. `record` gives them its
+        // result.
         match stop.run_until_cancelled(tasks.watch(Task::Cleanup, sweep(&runners))).await {
-            // Other health checks report a node that reaches no leader. If this one did too, the failure
-            // would stay until the next sweep, minutes later.
+            // The node reaches no leader, which other health checks report. If it were recorded here too, the
+            // failure would stay until the next sweep, minutes after the leader is back.
             Some(Err(error @ Error::Behind(_))) => tracing::debug!(%error, "nothing removed in this sweep"),
             Some(swept) => tasks.record(Task::Cleanup, &swept),
             None => return Ok(()),
@@ -96,7 +100,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     })
     .await?;
 
-    // Get a state that is newer than those lists.
+    // Wait until the local state has caught up with the leader, so that it is newer than those lists.
     context.replica.current().await?;
     let state = context.replica.state();
 

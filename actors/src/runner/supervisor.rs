@@ -3,6 +3,9 @@
 //! After each start, it first recovers: it reports stored results, adopts the attempts that still run, and
 //! cleans up the others. Only then does it take requests. It also kills the attempts when the node's lease
 //! expires, and runs expansions.
+//!
+//! A *slot* is room for one attempt. A *survivor* is an attempt that has left a container or a directory on
+//! this node. To *adopt* it is to give it a new runner, which carries on with it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -25,8 +28,9 @@ use super::messages::{Leftovers, StoredResult, SupervisorMessage};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
 
-/// An attempt that has stopped gives up its slot before its cleanup, unless this many cleanups for each slot
-/// are unfinished. So a node whose engine hangs soon takes no more jobs.
+/// An attempt that has stopped normally gives up its slot before its cleanup. It keeps the slot if the node's
+/// unfinished cleanups have reached this number times its number of slots. So a node whose container engine
+/// hangs soon takes no more jobs.
 const MAX_CLEANUPS_PER_SLOT: usize = 4;
 
 /// Starts one [`Runner`] for each attempt of this node.
@@ -119,7 +123,7 @@ impl Actor for RunnerSupervisor {
             }
         }
 
-        state.update_gauges();
+        state.publish_counts();
         Ok(())
     }
 
@@ -138,10 +142,11 @@ impl Actor for RunnerSupervisor {
                     state.runners.context.active_runners().remove(&attempt);
                 }
                 state.start_waiting(&myself).await?;
-                state.update_gauges();
+                state.publish_counts();
                 Ok(())
             }
-            // Stop instead of returning an error: only a stop waits for all runners before the restart.
+            // A runner has failed. Stop instead of returning an error: ractor runs `post_stop`, which waits
+            // for all runners before the restart, only after a stop.
             SupervisionEvent::ActorTerminated(_, _, Some(why)) => {
                 myself.stop(Some(why));
                 Ok(())
@@ -172,8 +177,8 @@ async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProce
     let root = context.options.attempts.clone();
     let (reports, _unreadable) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
 
-    // Wait for the registration. It is a commit, which may need the disk space that ended attempts hold, so
-    // free that meanwhile.
+    // Wait until the heartbeat task has registered this node. Registering commits a log entry, which may need
+    // the disk space that ended attempts hold. So free that space meanwhile.
     let mut registered = context.registered.subscribe();
     let registration = async { registered.wait_for(|registered| *registered).await.map(drop) };
     let free_space = async {
@@ -496,8 +501,8 @@ impl State {
         }
     }
 
-    /// Publishes the number of runners, and the metrics of slots.
-    fn update_gauges(&self) {
+    /// Publishes the number of runners, which `Runners::wait_until_idle` watches, and the metrics of slots.
+    fn publish_counts(&self) {
         let context = &self.runners.context;
         let runner_count = context.active_runners().len();
         self.runners.runner_count.send_replace(runner_count);

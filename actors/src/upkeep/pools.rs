@@ -1,9 +1,13 @@
 //! Grows and shrinks the elastic pools (docs/operations/pools.md), and publishes the demand of all pools as
 //! metrics.
 //!
+//! An *elastic* pool creates and deletes its machines on demand, by calling a *provider*: an operator's
+//! command or webhook. To *retire* a machine is to mark it in the state as one to delete.
+//!
 //! The planner's [`Demand`] and [`Scaler`] decide. This task commits each decision to the replicated state,
 //! and only then calls the pool's provider to create or delete the machine. It also asks each provider
-//! regularly for a list of its machines, to find those that only the provider or only the state knows.
+//! regularly for a *list* of its machines, to find those that only the provider has (*strays*), and those
+//! that only the state has.
 //!
 //! Calls can take minutes, so they run in the background, and each ends with an [`EndedCall`].
 
@@ -38,7 +42,7 @@ use crate::wakeups::ticker;
 const SCALING_INTERVAL: Duration = Duration::from_secs(1);
 /// In a cluster without elastic pools, the demand is only a metric, and is calculated less often.
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause between two lists of a pool, and before a failed deletion is repeated.
+/// The pause between two requests for a pool's list, and before a failed deletion is repeated.
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CALLS_PER_POOL: usize = 16;
 
@@ -117,10 +121,12 @@ impl Pools {
     /// due.
     async fn scale(&mut self) -> Result<(), ActorProcessingErr> {
         let state = self.leader.replica.state();
-        let absences = self.leader.leases.with_table(|table, now| table.unavailable_nodes(&state, now));
+        let unavailable_nodes =
+            self.leader.leases.with_table(|table, now| table.unavailable_nodes(&state, now));
         let now = self.now();
         let (demand, state) =
-            tokio::task::spawn_blocking(move || (planner::demand(&state, &absences, now), state)).await?;
+            tokio::task::spawn_blocking(move || (planner::demand(&state, &unavailable_nodes, now), state))
+                .await?;
         self.gauges.record(&demand);
 
         let removals = self.scaler.shrink(&state, &demand, now);
@@ -161,8 +167,11 @@ impl Pools {
 
     /// Records new machines in the state, and starts the calls that create them.
     ///
-    /// The state gets only the hash of each machine's ticket. So no later leader can create the same machine
-    /// again.
+    /// Creating a machine needs its *ticket*, the secret with which it joins the cluster. The state gets only
+    /// the ticket's hash, so no later leader can create the same machine again.
+    ///
+    /// `counted` is how many machines the pool had when the demand was calculated. If it has more by now, the
+    /// demand has been met already.
     async fn grow(&mut self, Growth { pool, counted, machines: count }: Growth) {
         let Some(identity) = &self.leader.options.providers.identity else { return };
         let new_machines = names_and_tickets(&self.leader.replica.state(), identity, &pool, count);
@@ -257,7 +266,8 @@ impl Pools {
             self.start_deletion(pool, stray);
         }
 
-        // A machine whose creation is still under way counts as too new for this list.
+        // A provider needs some time to list a new machine, so the planner spares recent ones. A machine with
+        // a call under way is passed off as created at `asked_at`, so that it is spared too.
         let created_at = |name: &NodeName| {
             if self.busy.contains(name) { Some(asked_at) } else { self.created_at.get(name).copied() }
         };
@@ -327,7 +337,8 @@ async fn delete_machine(leader: LeaderContext, provider: PoolProvider, name: Nod
 async fn list_machines(leader: LeaderContext, provider: PoolProvider, asked_at: Timestamp) -> EndedCall {
     let list = match provider.list().await {
         Ok(names) => {
-            // A deposed leader would take its successor's machines for strays.
+            // If another node leads by now, this node's state may lack the machines that the new leader has
+            // created. They would look like strays, and be deleted.
             let still_leads = leader.replica.confirm().await.is_ok();
             still_leads.then_some(MachineList { asked_at, names })
         }
@@ -409,7 +420,7 @@ async fn commit(leader: &LeaderContext, command: Command) -> bool {
     }
 }
 
-/// The pools with recorded gauges. They go to zero when the pool or the leadership ends.
+/// The pools whose gauges were ever set. The gauges go to zero when the pool or the leadership ends.
 #[derive(Default)]
 struct Gauges(BTreeSet<String>);
 

@@ -1,7 +1,11 @@
 //! Keeps the cluster's data from growing without limit, with two independent loops.
 //!
 //! One deletes the runs, logs and artifacts that are past their time. The other archives finished runs: it
-//! moves them out of the replicated state, and so out of memory.
+//! moves them out of the replicated state, and so out of memory. The archived runs of one day are stored as a
+//! *segment*, and their small logs and artifacts in *bundles*.
+//!
+//! Each node configures these times for itself. A time is *agreed* once the cluster has adopted one value for
+//! it in the replicated state.
 
 use std::convert::Infallible;
 use std::io;
@@ -22,7 +26,7 @@ use crate::leader::LeaderContext;
 
 const HOUR_MILLIS: u64 = 3_600_000;
 
-/// A command that deletes one kind of data, and what the log says about it.
+/// A command that deletes one kind of data. The other fields are for the line that this node logs about it.
 struct Deletion {
     what: &'static str,
     count: usize,
@@ -34,6 +38,7 @@ struct Deletion {
 pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     tokio::select! {
         () = stop.cancelled() => Ok(()),
+        // Tests inject faults here. In other builds, this branch does nothing.
         never = faults::poll_faults_at(Point::Retention) => match never {},
         never = delete_regularly(&leader) => match never {},
         never = Box::pin(archive_regularly(&leader)) => match never {},
@@ -46,7 +51,7 @@ async fn delete_regularly(leader: &LeaderContext) -> Infallible {
         let deletions = due_deletions(&state, leader.options.retention.agreed_in(&state), clock::now());
         drop(state);
 
-        // Go on after a deletion that fails, and record the last error.
+        // Go on after a deletion that fails. The health checks get the last error.
         let mut result = Ok(());
         for Deletion { what, count, retention_millis, command } in deletions {
             let retention_hours = retention_millis.map(|millis| millis / HOUR_MILLIS);
@@ -103,14 +108,18 @@ fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestam
 
 async fn archive_regularly(leader: &LeaderContext) -> Infallible {
     loop {
+        let own_time_in_memory = leader.options.memory;
         let agreed_seconds = leader.replica.state().agreed_setting(&MEMORY_SECONDS);
-        let time_in_memory = agreed_seconds.map_or(leader.options.memory, Duration::from_secs);
+        let time_in_memory = agreed_seconds.map_or(own_time_in_memory, Duration::from_secs);
 
+        // `watch` only lets the health checks notice a try that takes too long. `record` gives them its
+        // result.
         let archived = leader.tasks().watch(Task::RunArchiving, archive(leader, time_in_memory)).await;
         leader.tasks().record(Task::RunArchiving, &archived);
 
-        // This node's own time limits the pause too, because a new leader may not know the agreed time yet.
-        sleep(leader.options.retention_every.min(time_in_memory).min(leader.options.memory)).await;
+        // Sleep no longer than runs stay in memory, so that they are archived on time. A new leader may not
+        // know the agreed time yet, so the time in its own configuration caps the sleep as well.
+        sleep(leader.options.retention_every.min(time_in_memory).min(own_time_in_memory)).await;
     }
 }
 

@@ -25,12 +25,13 @@ use crate::leader::{LeaderContext, Options};
 
 /// Maximum number of new attempts that are signed in one commit.
 const MAX_BATCH: usize = 256;
-/// The pause before a failed attempt, or a failed batch, is signed again.
+/// The pause before an attempt or a batch whose signing has failed is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a compaction that has left nothing to do.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
 const DAY_SECONDS: u64 = 24 * 3600;
-/// The subject under which the health checks get the result of a whole batch. Other subjects are attempts.
+/// The health checks keep the results of a task apart by *subject*. This is the subject for the result of a
+/// whole batch. The other subjects are the ids of attempts.
 const WHOLE_BATCH: &str = "";
 
 /// When the signing of each attempt last failed.
@@ -77,8 +78,8 @@ fn forget_settled_failures(leader: &LeaderContext, state: &ClusterState, failure
     });
 }
 
-/// Returns the attempts to sign next: new ones, and last at most one that has failed before. So the attempts
-/// of a lost node hold up no others.
+/// Returns the attempts to sign next: first those that were never tried, and then at most one whose signing
+/// has failed before. So attempts that keep failing, such as those of a lost node, hold up no others.
 fn next_batch(state: &ClusterState, failures: &Failures) -> Vec<AttemptId> {
     let new = state.unsigned.iter().map(|(id, _)| *id).filter(|id| !failures.contains_key(id));
     let mut batch = Vec::from_iter(new.take(MAX_BATCH));
@@ -130,6 +131,8 @@ async fn compact_regularly(leader: &LeaderContext) -> Infallible {
     loop {
         let retention = statement_retention(&leader.replica.state(), &leader.options);
         let step = compaction::step(&leader.storage, clock::now(), retention);
+        // `watch` only lets the health checks notice a step that takes too long. `record` gives them its
+        // result.
         let has_more_to_do = leader.tasks().watch(Task::StatementCompaction, step).await;
         leader.tasks().record(Task::StatementCompaction, &has_more_to_do);
 

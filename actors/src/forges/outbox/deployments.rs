@@ -1,5 +1,5 @@
 //! Deployments as a kind of message: tells a forge how a job that deploys to an environment stands. Each
-//! repository is a lane.
+//! repository is a *lane*: it sends its messages one at a time, independently of the others.
 //!
 //! As with commit statuses, the state only names the job, and the message is built when it is sent.
 
@@ -63,7 +63,8 @@ impl MessageKind for Deployments {
         let mut queued = Vec::from_iter(state.deployment_outbox.iter().filter_map(to_queued));
 
         // A forge shows the last success that it hears of as the current deployment. An older run may have
-        // deployed later, so send in the order of the log, not of the jobs.
+        // deployed later than a newer one. So send in the order in which the jobs entered the outbox
+        // (`detail` is that log index), not in the order of their ids.
         queued.sort_by_key(|message| message.detail);
         queued
     }

@@ -2,7 +2,8 @@
 //!
 //! There are three kinds of message: commit statuses, deployments and notifications. Each kind has a task of
 //! its own, and all three run the loop in [`send_continuously`]. A [`MessageKind`] says what waits and how to
-//! send it. [`Lanes`] decides when, so that a slow receiver delays neither builds nor other receivers.
+//! send it. [`Lanes`] decides when, so that a slow receiver delays neither builds nor other receivers. A
+//! *lane* holds the messages for one receiver, which are sent one at a time.
 //!
 //! A message leaves the state only after it has been sent, so delivery is at least once.
 

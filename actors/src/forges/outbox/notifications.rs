@@ -1,7 +1,8 @@
 //! Notifications as a kind of message: webhooks and mails about runs.
 //!
-//! A notification belongs to a rule, which names its target. Mail to a single person has a rule name too.
-//! Each rule is a lane, so it sends independently of the others.
+//! A notification belongs to a *rule*, which says who is told of which failures and recoveries. The receiver
+//! is the rule's *target*. Mail to a single person has a rule name too. Each rule is a *lane*: it sends its
+//! messages one at a time, independently of the others.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -144,8 +145,8 @@ async fn send(
     let settings = leader.notify_settings();
     let is_personal = domain::person_of_rule(&id.rule).is_some();
 
-    // Nobody has asked for personal mail, so a cluster without a mail server drops it. Each account page says
-    // so.
+    // No operator has set up personal mail as a rule, so a missing mail server is no fault, and the mail is
+    // dropped. The account page of each person says so.
     if is_personal && settings.mailer.is_none() {
         let result = SendResult::GivenUp("the leader has no mail server".to_owned());
         let recorded = leader.replica.propose(ReportNotification { id, result }.into()).await;

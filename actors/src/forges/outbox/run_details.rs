@@ -14,7 +14,8 @@ use replication::ClusterStorage;
 /// The node with the log may be down, and later messages wait behind this one.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns None for a repository of an older edition, whose receivers may not be meant to see its logs.
+/// Returns None for a repository that keeps the defaults of an older release (its *edition*). The receivers
+/// of its notifications may not be meant to see lines of its logs.
 pub(super) async fn read(
     state: &ClusterState,
     storage: &ClusterStorage,

@@ -1,4 +1,7 @@
 //! Words the one line that a forge shows beside a commit status, such as "failed in 2m10s: lint, test". Pure.
+//!
+//! A commit's *verdict* is its overall result. It is made of *works*, each the result of one workflow for one
+//! event and ref, and of *gaps*, which say what is still missing, such as an event that has not arrived.
 
 use cluster_state::{ClusterState, CommitVerdict, VerdictGap, WorkResult};
 use common::duration;

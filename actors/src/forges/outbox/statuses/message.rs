@@ -2,6 +2,9 @@
 //!
 //! A forge shows one status for each name. If a commit has several runs of one workflow, they share the name.
 //! The state then says which of them *decides* the result, and which is the newest.
+//!
+//! The *combined* status shows a commit's *verdict*: the overall result of its workflows. A GitHub App
+//! reports *checks* instead of statuses. Unlike a status, a check belongs to one run or job, its *subject*.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +49,8 @@ pub(super) struct Message {
     /// The checks to update. Empty unless the repository was enabled through a GitHub App,
     /// which reports checks instead of statuses.
     pub(super) checks: Vec<Check>,
-    /// A second status, named after the workflow's path. See [`ClusterState::path_status`].
+    /// A second status, named after the workflow's path. Repositories with the defaults of a release before
+    /// 0.4 get it if two workflows have the same name. See [`ClusterState::path_status`].
     pub(super) path_status: Option<StatusContent>,
 }
 
@@ -84,8 +88,8 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
     let run = state.runs.get(&id)?;
     let status = state.commit_status(id, job)?;
 
-    // Each run has checks of its own. GitHub goes by the newest check of a name, so that one gets the result
-    // of all.
+    // Each run has checks of its own. Of several checks with one name, GitHub goes by the newest. So the
+    // newest run's check must show the result that all runs with this name have together.
     let own = Subject::new(id, job);
     let newest = if status.newest == id { own } else { Subject::new(status.newest, status.newest_job) };
     let content = status_content(state, repo, status)?;
@@ -110,7 +114,7 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         own_check.annotations = annotations(state, id);
     }
 
-    // `MAX_REFS` must not leave out the run's own ref.
+    // `refs` was cut off at `MAX_REFS`, which may have dropped the run's own ref.
     if !message.refs.is_empty() {
         message.refs.extend(ref_of_event(&run.event));
     }

@@ -1,8 +1,12 @@
-//! Commit statuses as a kind of message. Each repository is a lane.
+//! Commit statuses as a kind of message. Each repository is a *lane*: it sends its messages one at a time,
+//! independently of the others.
 //!
 //! The state holds only [`notices`] that a status has changed. The status itself is built when it is sent
 //! ([`message`]), so the latest one wins. [`requests`] takes it to the forge. The notice is removed once the
 //! forge has accepted the status, or refused it for good.
+//!
+//! A GitHub App reports *checks* instead of statuses. The *combined* status shows the result of all workflows
+//! of a commit.
 
 mod descriptions;
 mod known_checks;
@@ -183,14 +187,16 @@ impl StatusTry {
     /// Sends `message`. If there is a search for archived runs, the message is first built again with their
     /// results.
     async fn run(self, mut message: Message, search: Option<RunQuery>) -> SendOutcome<Receipt> {
-        // The state has no results of runs that release 0.4 has archived, nor of commits that it has
-        // forgotten.
+        // The state has no results of runs that release 0.4 has archived, nor of commits that the state has
+        // forgotten. So use an *overlay*: the current state, with the archived runs that `search` finds added
+        // to it.
         let has_search = search.is_some();
         let overlay = match self.leader.storage.overlay(Vec::from_iter(search), clock::now()).await {
             Ok(overlay) => overlay,
             Err(error) => return retry(Failure::Receiver(INDEX_DELAY), error.to_string()),
         };
-        // One segment of the archive that cannot be read must not stop the statuses of all repositories.
+        // `complete` fails if a part of the archive could not be read. Only warn, because one such part must
+        // not stop the statuses of all repositories.
         if let Err(error) = overlay.clone().complete() {
             tracing::warn!(of = %self.owner, %error, "sending a status that may overlook an old failure of its commit");
         }
@@ -247,7 +253,8 @@ impl StatusTry {
             }
         };
 
-        // A better token can help only with these answers. Forges hide a private repository behind 404.
+        // A refused status is sent again once the repository has a new token, but only after the answers that
+        // a token can cause. 404 is one of them, because forges hide a private repository behind it.
         let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
         // The combined status is also sent for a commit that a force push has removed before anybody could
         // read it. That the forge lacks this commit says nothing about the repository.
@@ -320,8 +327,9 @@ async fn remove_obsolete_notices(leader: &LeaderContext, state: &ClusterState) {
 
 /// Records that a forge refuses statuses, or accepts them again.
 async fn report_refusal(leader: &LeaderContext, report: ReportStatus) {
-    let is_news = report.refusal.is_some() || leader.replica.state().refused_statuses.contains(&report.repo);
-    if !is_news {
+    let is_refused_now = report.refusal.is_some();
+    let was_refused = leader.replica.state().refused_statuses.contains(&report.repo);
+    if !is_refused_now && !was_refused {
         return;
     }
 

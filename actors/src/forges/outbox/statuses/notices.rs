@@ -1,7 +1,8 @@
 //! Lists the statuses that wait to be sent, and builds the commands that remove them. Pure.
 //!
-//! The state keeps its notices in three tables: `outbox` for runs, `job_outbox` for jobs, and `commit_outbox`
-//! for the statuses that belong to no present run. [`Notice`] stands for an entry of any of them.
+//! A *notice* records that a status has changed and is still to be sent. The state keeps its notices in three
+//! tables: `outbox` for runs, `job_outbox` for jobs, and `commit_outbox` for the statuses that belong to no
+//! present run. [`Notice`] stands for an entry of any of them.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,8 @@ use super::message::{self, Message};
 pub(in crate::forges::outbox) enum Notice {
     Run(RunId),
     Job(JobId),
-    /// The combined status, or that of a removed run.
+    /// The combined status, which shows the result of all workflows of a commit, or the status of a removed
+    /// run.
     Commit(StatusKey),
 }
 
