@@ -78,6 +78,7 @@ impl<'a> SignedRequest<'a> {
     /// Returns the keys that the secret may stand for. A secret without the `whsec_` prefix may be a plain
     /// password or a key in base64.
     fn possible_keys(&self) -> Result<Vec<Vec<u8>>, WebhookError> {
+        // The first key is the plain secret, or what follows `whsec_`. The second is the whole secret read as base64.
         let mut keys = vec![signing_key(self.secret).map_err(unauthorized)?];
         if let Ok(decoded) = STANDARD.decode(self.secret)
             && !decoded.is_empty()

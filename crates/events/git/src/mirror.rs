@@ -1,6 +1,7 @@
 //! Makes sure that a mirror has a wanted commit, and fetches only if it does not.
 //!
-//! Three things recur here:
+//! A *mirror* is this node's bare clone of a repository. A *source* names a repository, and the ref or commit that is
+//! wanted from it. Three things recur here:
 //! - [`Mirrors::open`] locks a mirror for a fetch, and first creates or repairs it.
 //! - [`Mirrors::run_operation`] keeps mirrors from being evicted, and tries again if one was damaged.
 //! - `since` is when the caller began to wait. A fetch that began after that is fresh enough, so callers that queue
@@ -43,6 +44,7 @@ impl Mirrors {
             return Ok(ResolvedRef { git_ref: source.git_ref.clone(), commit });
         }
 
+        // `Registered` says that an administrator has named this server, so it may have a private address.
         self.fetch_source(&dir, source, Trust::Registered, since).await
     }
 
@@ -53,6 +55,7 @@ impl Mirrors {
     /// Fails in the same cases as [`Mirrors::ensure_commit`].
     pub async fn resolve_ref(&self, source: &Source, since: Instant) -> Result<ResolvedRef, Error> {
         let dir = self.dir(source.repo);
+        // The mirror counts as used even if no fetch follows, which delays its eviction.
         self.note_use(&dir);
 
         if self.has_fetched(&dir, since)
@@ -77,7 +80,8 @@ impl Mirrors {
         .await
     }
 
-    /// Makes sure that a submodule's mirror has `commit`, and returns the mirror's path.
+    /// Makes sure that a submodule's mirror has `commit`, and returns the mirror's path. `trust` says whether the
+    /// server may have a private address.
     ///
     /// # Errors
     /// Fails in the same cases as [`Mirrors::ensure_commit`].
@@ -98,8 +102,8 @@ impl Mirrors {
             return Ok(dir);
         }
 
-        // The commit may have been fetched with other credentials, so ask the server whether these may
-        // read it. If the server is unreachable, access is allowed.
+        // The mirror has the commit, but it may have been fetched with other credentials. So ask the server whether
+        // the credentials in `url` may read it. If the server is unreachable, access is allowed.
         match self.check_access(&ActionRepository::new(url, trust), commit).await {
             Err(error) if is_access_denied(&error) => Err(error),
             _ => Ok(dir),

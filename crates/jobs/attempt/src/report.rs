@@ -2,6 +2,8 @@
 //!
 //! The runner calls [`store`] when an attempt has ended, then [`report`], and then [`remove_stored`]. If the node
 //! restarts in between, it finds the result with [`read_stored`] and reports it again.
+//!
+//! A *result* is an attempt's final report.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

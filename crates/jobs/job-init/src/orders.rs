@@ -1,10 +1,13 @@
 //! Runs the node's orders one after the other, within their time limits.
 //!
-//! The node decides which step comes next. It writes each order to a numbered file in the control directory,
-//! and announces the number. The start, output and end of the order go to the spool, which the node reads.
+//! The node decides which step comes next, and gives an *order* for it. It writes each order to a numbered file in
+//! the control directory, and announces the number. The start, output and end of the order go to the *spool*, a
+//! stream of frames that the node reads. A background step takes two orders: one *detaches* its process, and a later
+//! one *joins* it, which means waiting for its end.
 //!
-//! Once the job is cancelled or out of time, it is *stopping*. It then gets a grace period, in which only
-//! the orders run that the node issued knowing this, such as steps with `always()`.
+//! Once the job is cancelled or out of time, it is *stopping*, and gets a grace period. In that period an order runs
+//! only if the node already knew of the stop when it issued the order (`order.stopping`), as for a step with
+//! `always()`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -31,7 +34,7 @@ pub struct Job {
     pub shared: Arc<SharedState>,
     /// What each step gets in addition to this process's variables.
     pub variables: Vec<(String, String)>,
-    /// None in an agent, which runs steps directly on its machine.
+    /// None in an agent, which is this program when it runs steps directly on a machine, without a container.
     pub container: Option<Arc<dyn ContainerFeatures>>,
 }
 
@@ -170,6 +173,7 @@ impl Job {
 
         // The frames get the times at which the process really began and ended.
         self.spool.append_at(process.began_ms, id.step, FrameKind::OrderStarted { order: id.number })?;
+        // Copy the output that was held back while the process ran in the background.
         self.spool.release(target)?;
         let (exit, files, ended_ms) = process.join()?;
         let end = self.collect_files(files, id.step, exit, run_state)?;
@@ -198,6 +202,7 @@ impl Job {
         let end = match &order.work {
             Work::Run(run) => self.run_in_foreground(id, run, until, run_state)?,
             Work::Detach(run) => self.start_in_background(id, run, order.timeout_ms, run_state)?,
+            // Only `Work::Host` gets here: a step that the node performs itself.
             _ => self.wait_for_node_step(id.number, until, run_state),
         };
 
@@ -244,6 +249,7 @@ impl Job {
 
     /// Waits while the node performs a step itself, such as a built-in action.
     fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> OrderEnd {
+        // `state.host` has the last order that the node has performed itself, and its exit code.
         let exit_code =
             |state: &State| state.host.filter(|(order, _)| *order == number).map(|(_, code)| code);
         let is_cancelled = |state: &State| run_state.is_cancellable() && state.cancelled;

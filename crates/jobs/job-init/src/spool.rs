@@ -1,10 +1,13 @@
 //! Writes the spool: the stream of frames in which the node reads a job's output and the ends of its orders.
 //!
-//! In a container, the spool is a file. An agent has no file in common with the node, and writes to a
-//! [`Backlog`] instead. All threads share one writer, so frames are complete and in order.
+//! An *order* is one instruction from the node, such as running a step.
 //!
-//! The spool shows one order at a time. The output of a detached order, which runs in the background, is held
-//! in a file of its own until the order is joined.
+//! In a container, the spool is a file. An *agent*, which runs steps directly on another machine, has no file in
+//! common with the node. It writes to a [`Backlog`] instead: a bounded buffer that blocks its writer while it is
+//! full. All threads share one writer, so frames are complete and in order.
+//!
+//! The spool shows one order at a time. The output of a *detached* order, which runs in the background, is held in a
+//! file of its own until a later order *joins* it, which means waiting for its end.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -49,7 +52,8 @@ struct Writer {
     file: Box<dyn Write + Send>,
     /// A FIFO that tells the node to read the spool. The node may not be there to read it.
     wakeup: Option<File>,
-    /// The output of any other order is dropped, unless that order is in `held`.
+    /// The order whose output goes to the spool now. None between orders. The output of any other order is dropped,
+    /// unless that order is in `held`.
     current_order: Option<u32>,
     /// The output of each detached order, by the order's number.
     held: BTreeMap<u32, HeldOutput>,
@@ -81,7 +85,8 @@ impl Spool {
         let Some(backlog) = &self.backlog else { return };
         backlog.admit_last_output();
 
-        // A `release` that is under way would use up that room. Wait for it, and make room again.
+        // Another thread may be in `release`, and would fill that room with held output. It holds the writer's lock
+        // meanwhile, so wait for the lock, and then make room again.
         let _no_writer = self.lock();
         backlog.admit_last_output();
     }
@@ -118,8 +123,9 @@ impl Spool {
 
         if let Some(held) = writer.held.get_mut(&order) {
             let Some(frames) = held.admit(step, kind) else { return Ok(()) };
-            // Treat a failed write as a spool failure, because a partial frame would make the rest of the
-            // spool unreadable.
+            // Treat a failed write as a failure of the spool itself. The held file is copied to the spool later,
+            // where a partial frame would make the rest unreadable. `writer.write` writes nothing here, and only
+            // records the error.
             let written = held.file.write_all(&frames);
             return writer.write(|_| written);
         }

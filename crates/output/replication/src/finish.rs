@@ -1,7 +1,8 @@
 //! Replicates an attempt's log, artifacts and caches before its result is reported.
 //!
-//! So the output of a job that has ended survives the loss of its node. If the copies take too long, the job
-//! ends anyway, with a warning.
+//! That way, the output of a job that has ended survives the loss of its node. The output is stored as *blobs*:
+//! immutable bytes that are named by their digest. A *copy* is one place that stores a blob. To *seal* a log is to
+//! compress it and store it as a blob. If making the copies takes too long, the job ends anyway, with a warning.
 //!
 //! A worker is a node that only runs jobs, and replicates nothing itself. Its peer, the member of the cluster
 //! that it is connected to, takes the blobs from it and replicates them.
@@ -65,8 +66,8 @@ impl ClusterStorage {
         Ok(self.parts.blobs.receive(blob, upload_with_timeout.boxed()).await?)
     }
 
-    /// Returns the largest log that this node accepts from a worker. A worker has the same `runner.max_log_bytes` as
-    /// its peer, so this is the node's own limit with a margin.
+    /// Returns the size of the largest log that this node accepts from a worker. A worker has the same
+    /// `runner.max_log_bytes` as its peer, so the node's own limit applies. It is doubled to be on the safe side.
     #[must_use]
     pub fn max_log_bytes_of_worker(&self) -> u64 {
         self.parts.logs.max_file_bytes().saturating_mul(2)
@@ -102,7 +103,8 @@ impl ClusterStorage {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: reported_files, .. } = &report.what else { return None };
 
-        // A worker cannot seal a log later, so it seals and sends it now, even if the attempt was declared lost.
+        // A worker cannot seal a log later, so it seals and sends it now, even if the attempt was declared lost. The
+        // set is empty because the worker's peer does the replicating.
         if self.is_worker() {
             return Some(BTreeSet::new());
         }
@@ -134,6 +136,7 @@ impl ClusterStorage {
     /// lists failures only if copies are still missing.
     async fn replicate_until(&self, blob: Blob, deadline: Instant) -> ReplicationResult {
         let mut last_result = ReplicationResult::default();
+        // Each `spread` is one try to make the blob's missing copies.
         while let Ok(result) = tokio::time::timeout_at(deadline, self.spread(blob)).await {
             let state = self.parts.replica.state();
             if ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&result.places) {

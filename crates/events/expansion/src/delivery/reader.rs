@@ -1,7 +1,15 @@
 //! Reads everything that the runs of a delivery are created from: its commit, workflow files and triggers.
 //!
-//! [`DeliveryReader::read`] shows the steps. It completes a copy of the event on the way, because a webhook
-//! may name only a branch, and what it claims must be checked against the node's mirror of the repository.
+//! [`DeliveryReader::read`] shows the steps. It clones the delivery's event and completes it on the way, because a
+//! webhook may name only a branch, and what it claims must be checked against the node's *mirror*: its bare clone of
+//! the repository.
+//!
+//! - The *triggers* are what the default branch's workflows listen for. The cluster stores them after each push
+//!   there.
+//! - A *trial* is a run of somebody's local changes. Its commit comes with the delivery, not from the forge.
+//! - A *move* is the change of a ref to another commit. A ref's *history* lists its moves, which it calls steps.
+//! - `release.has(..)` asks whether all nodes understand a feature. A `NewDefault` is a behaviour that a repository
+//!   has only if its *edition*, the set of defaults that it follows, is new enough.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -90,6 +98,7 @@ impl DeliveryReader<'_> {
         event.commit = commit;
 
         let arrival = self.check_order(&event).await?;
+        // A late event has a newer commit on its ref. It is still built, unless `skip_reason` finds that needless.
         let is_late = !matches!(arrival, Arrival::InOrder);
         let skipped = |event, why, triggers| {
             Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late })
@@ -170,11 +179,13 @@ impl DeliveryReader<'_> {
             event.git_ref = "main".to_owned();
         }
         if self.builds_merge() {
+            // A pull request that is merged already is built at the commit that merged it. For others this gives
+            // None.
             event.merge =
                 merging::find_merge_on_base(self.mirrors, event, source).await?.map(Arc::new).into();
         }
 
-        // A trial is a run of somebody's local changes. Its commit comes with the delivery.
+        // A trial's commit comes with the delivery. Any other commit comes from the forge.
         if event.is_trial() {
             subject::resolve_trial(self.state, self.mirrors, event, self.repo_source()).await
         } else {
@@ -221,6 +232,7 @@ impl DeliveryReader<'_> {
         default_ref: &str,
         ref_warning: Option<String>,
     ) -> WorkflowSet {
+        // The ranges of commits whose changed paths the workflows' `paths` filters see.
         let ranges = FilterRanges::find(self.state, self.mirrors, self.delivery, &event).await;
         let task = self.expand_task(event, loaded.files, default_ref, &ranges);
         let commit_files = self.commit_files(&task.event, &task.files, origin.commit, origin.head);
@@ -249,8 +261,10 @@ impl DeliveryReader<'_> {
         head: Option<Source>,
     ) -> CommitFiles {
         let Self { state, sources, mirrors, delivery, repo, .. } = *self;
+        // The private repositories that let this one use their actions.
         let shared = published::shared_repositories(state, mirrors, &repo.name, event);
         let rules = Arc::new(sources.rules.with_cluster_settings(state));
+        // Resolves the ref of each action to a commit, which *pins* the action.
         let pins = ActionPins::new(mirrors.clone(), rules, shared);
 
         CommitFiles::new(mirrors.clone(), pins, delivery.repo, commit, Arc::clone(files), event.clone(), head)
@@ -282,6 +296,8 @@ impl DeliveryReader<'_> {
         }
     }
 
+    /// Returns whether the event is for a pull request, and the runs build its merge with the base instead of its
+    /// head.
     fn builds_merge(&self) -> bool {
         self.repo.checks.builds_merge && self.delivery.event.kind.builds_pull_request()
     }
@@ -301,6 +317,7 @@ impl DeliveryReader<'_> {
         }
 
         let Event { git_ref, commit, .. } = event;
+        // Without such a history, ask git about each commit that may be newer.
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
             // The event is not outdated if a force push has moved the branch back to this commit.
             if self.mirrors.history_contains(self.delivery.repo, later, commit).await
@@ -332,7 +349,8 @@ impl DeliveryReader<'_> {
             return Ok(Some(why.to_owned()));
         }
 
-        // Do not read the message of a merged pull request, because its head commit may be gone.
+        // Do not read the message of a merged pull request, because its head commit may be gone. A merge has no
+        // `object` of Troupe's making if its commit is on the base branch already.
         let is_merged = event.merge.as_ref().is_some_and(|merge| merge.object.is_empty());
         if is_merged || event.is_trial() || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
             return Ok(None);
@@ -355,12 +373,13 @@ impl DeliveryReader<'_> {
         Ok(())
     }
 
-    /// Returns whether this is a dispatch without a ref that goes to the branch `main`. Repositories that keep
-    /// the older default prefer that branch to their default branch, if it exists.
+    /// Returns whether this is a dispatch without a ref that goes to the branch `main`. In repositories of older
+    /// editions, such a dispatch goes to `main` if that branch exists, even if the default branch is another one.
     async fn dispatches_main(&self) -> Result<bool, ExpansionError> {
         let event = &self.delivery.event;
         let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
-        // During an upgrade, the branch must not depend on which node expands the event.
+        // Wait until all nodes know this rule, so that during an upgrade the branch does not depend on which node
+        // expands the event.
         let prefers_main = self.state.release.has(Capability::StrictEditions)
             && !self.state.has_default(self.repo, NewDefault::DefaultBranchDispatch);
         if !lacks_ref || !prefers_main {
@@ -374,8 +393,8 @@ impl DeliveryReader<'_> {
         }
     }
 
-    /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. Returns a warning if
-    /// the event's ref does not contain its commit.
+    /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. `full_ref` is empty if no
+    /// ref is known to contain the commit. If the event names a ref nevertheless, this returns a warning.
     fn complete_ref_and_payload(&self, event: &mut Event, full_ref: String) -> Option<String> {
         let has_wrong_ref = full_ref.is_empty() && !event.git_ref.is_empty();
         let warning = has_wrong_ref.then(|| {
@@ -402,8 +421,9 @@ impl DeliveryReader<'_> {
     /// merges. `is_own` says whether the event's commit belongs to the repository.
     async fn resolve_origin(&self, event: &mut Event, is_own: bool) -> Result<WorkflowOrigin, Error> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
-        // Outsiders must not control what runs, so a pull request from a fork uses its target branch's
-        // workflows.
+        // Outsiders must not control what runs, so a pull request from a fork uses its target branch's workflows.
+        // `event.merge` is set at this point only if the pull request is merged already, and then its files are
+        // trusted.
         let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
 
         let mut conflict = None;
@@ -421,6 +441,7 @@ impl DeliveryReader<'_> {
             checked_out.to_owned()
         };
         let head = subject::pull_request_source(event, source, is_own);
+        // The runs must not build a commit that is not the repository's, so they get the one with the workflow files.
         if !is_own {
             event.commit.clone_from(&commit);
         }

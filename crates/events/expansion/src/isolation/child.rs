@@ -1,6 +1,7 @@
 //! The expander child process. It sets its resource limits, runs one task from standard input, and exits.
 //!
-//! The child must not open repositories or connections. It requests all data from its parent, the node.
+//! The child must not open repositories or connections. It requests all data from its parent, the node. Each such
+//! request is a *lookup*.
 
 use std::cell::{OnceCell, RefCell};
 use std::fs;
@@ -30,6 +31,7 @@ pub fn serve() -> io::Result<()> {
     limit_own_resources()?;
 
     let TaskMessage { clock_error_millis, task } = receive()?;
+    // The node knows how wrong the machine's clock is. Apply the same correction here.
     clock::follow_parent(clock_error_millis);
 
     match task {
@@ -114,8 +116,9 @@ struct RemoteRepository {
 }
 
 impl RemoteRepository {
-    /// Sends a lookup and waits for its answer. A task cannot handle a broken pipe, so an error is stored and
-    /// the result is None. Many answers are an `Option` themselves.
+    /// Sends a lookup and waits for its answer. A task cannot handle a broken pipe, so an error is stored and the
+    /// result is None. Many answers are an `Option` themselves. Their callers flatten the two, which is safe because
+    /// `perform` discards the task's output after an error.
     fn ask<T: DeserializeOwned>(&self, lookup: Lookup) -> Option<T> {
         match send(&Request::Lookup(lookup)).and_then(|()| receive()) {
             Ok(answer) => Some(answer),

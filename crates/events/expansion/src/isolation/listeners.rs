@@ -68,7 +68,7 @@ fn listens(workflow: &Workflow, kind: EventKind, action: &str) -> bool {
         .any(|trigger| trigger.event.value == event.event && matches_activity_type(trigger, &event))
 }
 
-/// A filter with an invalid pattern counts as a match.
+/// Returns whether the workflow listens for pushes to this ref. A filter with an invalid pattern counts as a match.
 fn listens_for_push(workflow: &Workflow, git_ref: &str) -> bool {
     let push = TriggerEvent { event: Push.as_str(), git_ref, ..TriggerEvent::default() };
     workflow.on.iter().any(|trigger| matches_trigger(trigger, &push).unwrap_or(true))

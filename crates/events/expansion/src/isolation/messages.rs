@@ -1,6 +1,7 @@
 //! The protocol between a node and its child process. Each frame is a length followed by an encoded value.
 //!
-//! The node sends a task. The child sends requests, and the node answers each lookup with one frame.
+//! The node sends a task. The child then sends *lookups*, which ask for data such as a file of the repository, and
+//! the node answers each with one frame. At the end the child sends the task's output.
 
 use std::io;
 

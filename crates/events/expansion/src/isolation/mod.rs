@@ -80,8 +80,8 @@ pub enum Crash {
 }
 
 impl Crash {
-    /// Returns the delay before each retry. A killed child gets several slow retries, because the kernel
-    /// kills it first when a build temporarily uses all memory.
+    /// Returns the delay before each retry. A killed child gets several slow retries: when a build temporarily uses
+    /// all memory, the kernel kills the child before any other process.
     const fn retry_delays(self) -> &'static [Duration] {
         const KILLED: &[Duration] =
             &[Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
@@ -119,7 +119,8 @@ impl Isolation {
 
             match outcome {
                 Ok(ChildOutcome::Output(output)) => return Ok(output),
-                // The next child starts over, and gets this answer at once.
+                // The child was killed so that it does not hold a permit while a lookup is slow. Wait for the answer
+                // here. The next child starts over, and gets that answer at once.
                 Ok(ChildOutcome::SlowLookup(lookup)) => session.await_slow_lookup(lookup).await?,
                 Err(Error::Crashed(crash)) => {
                     let delay = crash.retry_delays().get(crashes).ok_or(Error::Crashed(crash))?;

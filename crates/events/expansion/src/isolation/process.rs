@@ -1,4 +1,6 @@
 //! The node's side of a task: starts a child, answers its lookups, and finds out why it ended.
+//!
+//! A *lookup* is the child's request for data that only the node can get, such as a file of the repository.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -18,10 +20,11 @@ use tokio::time::{Instant, timeout};
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
 
-/// How long a child may wait for one lookup. After that the child is killed, and restarted once the answer
-/// has arrived. This keeps a slow git server from blocking other tasks.
+/// How long a child may wait for one lookup. After that the child is killed, and restarted once the answer has
+/// arrived. Only a few children may run at once, so one that waited for a slow git server would block other tasks.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limits the total time of a child's lookups, so that many slow lookups are not mistaken for a hung child.
+/// Limits the total time that one child waits for lookups. Otherwise many lookups that are each fast enough could add
+/// up to `CHILD_TIMEOUT`, and the child would be mistaken for a hung one.
 const TOTAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wall-clock limit for a child. Catches a child that hangs without using CPU time.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(240);
@@ -99,8 +102,8 @@ impl TaskSession {
         Ok(())
     }
 
-    /// Sends the task and answers the child's lookups until it is done. The outer error means that
-    /// communication with the child failed.
+    /// Sends the task and answers the child's lookups until it is done. The outer error means that communication with
+    /// the child failed. The inner error means that the child's output is too large.
     async fn exchange_frames<T: DeserializeOwned>(
         &self,
         mut to_child: impl AsyncWrite + Unpin,

@@ -80,17 +80,19 @@ pub struct Expand {
     pub event: Event,
     /// The one workflow that was asked for. If empty, all are considered.
     pub only_path: Arc<str>,
-    /// The workflow files whose path filters see a longer range of commits than the others, because these files
-    /// were invalid at earlier pushes.
+    /// The workflow files whose path filters see a longer range of commits than the others. These files were invalid
+    /// at earlier pushes, so their filters have not seen the changes of those pushes yet.
     pub with_own_range: BTreeSet<String>,
     pub facts: RunFacts,
+    /// The release that all nodes understand. The runs are created in its format.
     pub release: Release,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct Expanded {
     pub runs: Vec<NewRun>,
-    /// One for each file that can be parsed, if the event checks a commit.
+    /// What each workflow that can be parsed listens for. Empty unless the event's runs count for the status of their
+    /// commit, as those of a push or a pull request do.
     pub listeners: Vec<Listener>,
     /// The workflow files whose path filters were evaluated.
     pub filtered: Vec<String>,
@@ -186,11 +188,13 @@ impl Task for FillInputs {
     }
 }
 
-/// Decides a deferred job once the jobs that it needs have ended. See [`DecisionInput`].
+/// *Decides* a job whose settings depend on other jobs, once those have ended: evaluates its condition and expands
+/// it. See [`DecisionInput`].
 #[derive(Serialize, Deserialize)]
 pub struct Decide {
     pub undecided: UndecidedSpec,
     pub key: String,
+    /// The job's stored contexts, such as `inputs`, as JSON.
     pub contexts: String,
     pub event: Arc<Event>,
     pub facts: RunFacts,
@@ -232,8 +236,10 @@ impl Task for Decide {
 /// Reads and compiles an action when a running job reaches its step.
 #[derive(Serialize, Deserialize)]
 pub struct ReadAction {
+    /// The action, which could not be read when the run was created. An example is `./PATH` in the workspace.
     pub late: DeferredAction,
     pub inputs: Variables,
+    /// Where an action comes from that is named as `$/PATH`, which means the workflow's own repository.
     pub own_source: Option<domain::ActionSource>,
 }
 

@@ -42,10 +42,11 @@ pub(super) struct FileExpander<'a> {
     input: ExpansionInput<'a>,
     hooks: FileHooks<'a>,
     payload: Value,
-    /// For workflows that the event starts. Includes other repositories.
+    /// The actions and called workflows that a workflow can use if the event starts it. Includes those of other
+    /// repositories.
     all_files: FileCache<'a>,
-    /// For the other workflows, which are only checked for errors. An action of theirs that is gone, or whose
-    /// server is down, must not fail or delay this event.
+    /// Only the repository's own files, for the workflows that the event does not start. Those are only checked for
+    /// errors. If one uses an action that is gone, or whose server is down, that must not fail or delay this event.
     own_files: FileCache<'a>,
 }
 
@@ -121,7 +122,8 @@ impl<'a> FileExpander<'a> {
             read_for_run(bytes, Dialect::from_path(path), TokenAliases::for_event(event));
         let Some((workflow, template)) = read else { return (None, diagnostics) };
 
-        // The event of a dry run is not verified. Its facts are examples, so a property may be missing by chance.
+        // Warn of properties of `github` that the workflow reads but this event lacks. Only a real event is
+        // `verified`. A dry run has an example event, in which a property may be missing by chance.
         if event.verified.is_some() {
             let github = contexts::github_with_payload(event, self.payload.clone(), facts);
             empty_properties::warn_of_unknown(&template, &github, &mut diagnostics);
@@ -164,8 +166,8 @@ impl<'a> FileExpander<'a> {
         }
     }
 
-    /// Returns the value of `github.run_number`: from the workflow's own count if it has one, and otherwise from
-    /// the repository's.
+    /// Returns the value of `github.run_number`. It comes from the workflow's own counter if there is one. Otherwise
+    /// it comes from the repository's counter, from which the event's earlier runs have each taken a number.
     fn run_number(&self, path: &str, earlier_runs: usize) -> u64 {
         const UNKNOWN: u64 = 0;
 

@@ -7,7 +7,9 @@
 //! - an *undecided* job, if its settings depend on what is not known yet, such as the outputs of other jobs.
 //!   It stores the workflow file, and `decide` expands it later.
 //!
-//! A job's steps are encoded apart from it, as a *specification* that equal jobs share.
+//! A job's steps are stored separately from the job, as a *specification* that equal jobs share. A job's *key* is its
+//! unique name within the run. A *variant* is one combination of a matrix's values. To *defer* a job is to make it
+//! undecided.
 
 mod calls;
 mod steps;
@@ -103,7 +105,7 @@ pub(super) struct RunBuilder<'a> {
     converted: HashMap<(String, String), Rc<ConvertedJob>>,
     /// Caches each called workflow, or its error, by the value of `uses`.
     called: HashMap<String, Rc<Result<Workflow, CallError>>>,
-    /// If set, only the job of this warm-up is expanded.
+    /// Set for a warm-up: a run that only prepares the caches or the set-up of one job. Only that job is expanded.
     pub(super) warm_up: Option<WarmUp>,
 }
 
@@ -157,7 +159,7 @@ impl<'a> RunBuilder<'a> {
 
         for (index, job) in (first_index..).zip(jobs) {
             self.jobs[index].needs = job.needs.iter().filter_map(|need| index_of(&need.value)).collect();
-            // An undecided job keeps these rules when it is decided, so they are set here.
+            // Set the network rules here, before a job may be deferred. Deciding it later does not set them.
             self.jobs[index].network = network_rules(scope.path, scope.workflow, job).stored();
 
             self.expand_job(index, job, scope)?;
@@ -206,10 +208,12 @@ impl<'a> RunBuilder<'a> {
     /// Fills in the job at `index`: defers it, skips it, or expands its matrix and steps.
     fn expand_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), ExpandError> {
         if let Some(wanted) = &self.warm_up {
+            // Leave out every job but the wanted one, and the matrix or call that contains it.
             if !warm_up::leads_to(&self.jobs[index].key, wanted) {
                 self.jobs[index].condition = Condition::Never;
                 return Ok(());
             }
+            // The jobs that it needs do not run, so its contexts pretend that they have succeeded without outputs.
             let contexts = warm_up::admit(job, scope.workflow, scope.contexts, wanted.work)
                 .map_err(|diagnostic| scope.error(diagnostic))?;
             return self.expand_matrix(index, job, &WorkflowScope { contexts: &contexts, ..*scope });
@@ -261,10 +265,12 @@ impl<'a> RunBuilder<'a> {
         job: &Job,
         scope: &WorkflowScope<'_>,
     ) -> Result<Vec<(String, String)>, ExpandError> {
-        // A tracker records what is looked up through it. A run's size is limited, so this job gets its own.
+        // A tracker records the files that are looked up through it. Use a new one, so that this job stores only the
+        // files that it uses itself: they count towards the run's size limit.
         let tracker = self.files.fresh();
 
-        // A workflow of another repository needs its commit recorded, for its lock file and its `$/` actions.
+        // For a workflow of another repository, record its commit. The decision needs that to find the workflow's
+        // lock file, and the actions that it names as `$/PATH`, which means in its own repository.
         if scope.source.is_some() {
             tracker.resolve_source(scope.path);
         }
@@ -278,6 +284,7 @@ impl<'a> RunBuilder<'a> {
             }
             Work::Call(call) => calls::record_called_files(call, scope.source, &tracker, scope.depth),
         }
+        // The run lists the commit to which each action's ref was resolved, including the actions of this job.
         self.files.merge_pins(&tracker);
 
         // The workflow file comes first, and only once.
@@ -391,7 +398,8 @@ fn stored_condition(job: &Job, scope: &WorkflowScope<'_>) -> Result<Condition, E
         None | Some("success()") => Ok(Condition::Success),
         Some("failure()") => Ok(Condition::Failure),
         Some("always()") => Ok(Condition::Always),
-        // A job with `needs` and any other condition is deferred. So this one can be evaluated now.
+        // A job that has `needs` and any other condition was deferred, and does not get here. So this job needs no
+        // other job, and its condition can be evaluated now.
         Some(_) => {
             let holds = condition_holds(job, &UpstreamJobs::default(), scope.contexts)
                 .map_err(|diagnostic| scope.error(diagnostic))?;

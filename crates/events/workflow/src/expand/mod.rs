@@ -75,7 +75,7 @@ pub struct ExpansionInput<'a> {
 pub struct FileHooks<'a> {
     /// Called if the file can be parsed, whether or not the event starts it.
     pub on_parsed: &'a dyn Fn(&str, &Workflow),
-    /// Called if the file gets a failed run for its errors, whatever its filters say.
+    /// Called if the file gets a failed run for its errors. That can happen even if its filters exclude the event.
     pub on_invalid: &'a dyn Fn(&str),
 }
 
@@ -83,8 +83,8 @@ pub struct FileHooks<'a> {
 /// triggered workflow gets a run. Each invalid file gets a failed run, so that the person who pushed sees the
 /// error.
 ///
-/// If `only_path` is set, exactly one run is returned. That run fails if the workflow does not exist or does
-/// not accept the event. A `workflow_run` event that the workflow does not accept creates no run.
+/// If `only_path` is set, one run is returned. That run fails if the workflow does not exist or does not accept the
+/// event. The exception is a `workflow_run` event that the workflow does not accept, which creates no run.
 pub fn expand(
     files: &[(String, Vec<u8>)],
     input: &ExpansionInput<'_>,

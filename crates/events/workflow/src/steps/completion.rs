@@ -1,4 +1,10 @@
 //! Processes the result of an order: keeps what the step passes on to later steps, and ends the step.
+//!
+//! - An *order* is one piece of work that the caller has run: a step, or an action's pre-job or post-job hook.
+//! - A step's *effects* are what it passes on: outputs, variables, additions to `PATH`, and state for its hooks.
+//! - `levels` has the job's own steps first, and then those of each composite action that is running.
+//! - A background step is *detached* by one order, and *joined* by a later one, which has its result.
+//! - `may_fail` is `continue-on-error`. A step's *conclusion* is its outcome after that was applied.
 
 use common::system::System;
 use common::text::{one_line, shorten};
@@ -24,6 +30,7 @@ impl StepSequencer {
     pub fn complete_order(&mut self, number: u32, result: OrderResult) {
         let Some(active) = self.active.take_if(|active| active.order.number == number) else { return };
         if result.outcome == Outcome::TimedOut {
+            // If the limit was that of an enclosing composite action, the whole action has timed out.
             self.expire_timeout(active.limited_by);
         }
 
@@ -36,8 +43,9 @@ impl StepSequencer {
     }
 
     fn complete_skipped_order(&mut self, active: ActiveOrder) {
-        // If the job was stopped after the order was created, the work may still be wanted, as with `always()`.
-        // It then stays next in line, and its condition is evaluated again.
+        // A stopped job skips every order that was created before the stop (`order.stopping` is false for those). The
+        // work may still be wanted, as with `always()`. So it stays next in line, and its condition is evaluated
+        // again.
         let is_reconsidered = self.stopped.is_some() && !active.order.stopping;
 
         match (active.stage, active.invocation) {
@@ -80,7 +88,8 @@ impl StepSequencer {
             self.notices.push(StepNotice::Summary { step, text: result.written.summary });
         }
 
-        // Register the post-job hook of a published or a built-in action.
+        // Register the action's post-job hook. A JavaScript or container action has an `invocation`. A built-in
+        // action is `Native`, and its result is in `answer`.
         let may_fail = active.invocation.as_ref().map_or(active.may_fail, |invocation| invocation.may_fail);
         if let Some(invocation) = active.invocation {
             self.save_state(&invocation.path, effects.states);
@@ -112,8 +121,9 @@ impl StepSequencer {
         }
     }
 
-    /// Collects a step's effects from its commands, files and result. If they exceed the job's budget, drops
-    /// them together with the step's post-job hook.
+    /// Collects a step's effects from its commands, files and result. The job has a budget, `carry_over`, for all the
+    /// bytes that its steps leave in memory. If the effects exceed it, drops them together with the step's post-job
+    /// hook.
     fn collect_effects(&mut self, active: &mut ActiveOrder, result: &mut OrderResult) -> StepEffects {
         if self.input.system == System::Windows {
             result.written.convert_from_windows();
@@ -158,6 +168,7 @@ impl StepSequencer {
 
     /// Fails the current step because it could not be started.
     pub(super) fn fail_step(&mut self, error: &StepError, may_fail: bool) {
+        // If only the job's set-up runs, it ends before this step instead of failing.
         if self.end_setup(Obstacle::Unevaluated) {
             return;
         }

@@ -1,8 +1,9 @@
 //! The state machine that decides which step of a job runs next.
 //!
-//! It issues one *order* at a time: a piece of work, such as a script, for the caller to run. The orders are
-//! the actions' pre-job hooks, then the steps, then the post-job hooks. A composite action adds a *level* with
-//! its own steps. `completion` processes each order's result, and `prepare` turns a step into an order.
+//! It issues one *order* at a time: a piece of work, such as a script, for the caller to run. The orders are the
+//! actions' pre-job hooks, then the steps, then the post-job hooks. A composite action adds a *level* with its own
+//! steps. A background step takes two orders: one *detaches* its process, and a later one *joins* it, which means
+//! waiting for its end. `completion` processes each order's result, and `prepare` turns a step into an order.
 //!
 //! A sequencer may also run only the job's *set-up*: the leading steps that install tools, whose result can be
 //! kept as a snapshot. It then ends at the first step that cannot be part of a snapshot.
@@ -64,7 +65,7 @@ pub struct StepSequencer {
     pub(super) carry_over: CarryOverBudget,
     pub(super) active: Option<ActiveOrder>,
     pub(super) background: BackgroundSteps,
-    /// The answer to the last [`NextAction::Read`].
+    /// The answer to the last [`NextAction::Read`], with which the sequencer asks the caller for an action's files.
     pub(super) lookup_result: Option<(StepPath, ActionLookup)>,
     /// The number of the last order.
     pub(super) order_count: u32,
@@ -242,8 +243,9 @@ impl StepSequencer {
             Command::Env(..) => active.disabled_command = Some("set-env"),
             Command::Path(_) => active.disabled_command = Some("add-path"),
             Command::Refused(name) => active.disabled_command = Some(name),
-            // Ignore blank masks and trim line endings, because the log's limit on the number of masks does
-            // not count such variants.
+            // The log limits how many secrets a job may mask, but does not count blank ones, or those that differ
+            // only in their line ending. So ignore the former and trim the latter, or this set could grow without
+            // limit.
             Command::Mask(secret) if secret.trim().is_empty() => {}
             Command::Mask(secret) => {
                 self.input.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
@@ -314,6 +316,7 @@ impl StepSequencer {
     }
 
     fn start_step(&mut self, step: &StepSpec, files: &dyn Environment) -> Option<NextAction> {
+        // If only the set-up runs and this step is beyond it, the job ends here.
         if !self.setup_allows(|scope, path| scope.reaches(path, step)) {
             self.end = Some(self.conclude(files));
             return None;
@@ -394,7 +397,8 @@ impl StepSequencer {
         self.levels[0].outcome.get_or_insert(outcome);
     }
 
-    /// Returns the current step's index at each nesting level.
+    /// Returns the current step's index at each nesting level. A level's `at` is the index of its current or next
+    /// step.
     pub(super) fn path(&self) -> StepPath {
         self.levels.iter().map(|level| level.at).collect()
     }

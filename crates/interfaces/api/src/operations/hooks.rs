@@ -96,7 +96,8 @@ struct Recipient {
 impl Recipient {
     /// Returns whether a payload about `in_payload` is meant for this repository.
     fn matches_payload(&self, in_payload: &forge::Repository) -> bool {
-        // Only the webhook that Troupe created has the secret. So the signature is enough, even after a rename.
+        // Such a repository's secret is known only to the webhook that Troupe created for it. So the signature is
+        // enough, even if the payload has another name because the repository was renamed.
         if self.is_named_by_id {
             return true;
         }
@@ -119,7 +120,8 @@ fn find_recipient(api: &Api, name: &RepoName) -> Option<Recipient> {
     Some(Recipient { id, repo: repo.clone(), is_named_by_id: linked_id.is_some() })
 }
 
-/// The cause of a failure is only logged, because the sender is not authenticated yet.
+/// Decrypts the repository's webhook secret. The cause of a failure is only logged, because the sender is not
+/// authenticated yet.
 fn decrypt_webhook_secret(api: &Api, repo: &Repo) -> Result<String, Problem> {
     api.vault.open(repo.sealing_name(), Purpose::Webhooks, &repo.webhook_secret.0).map_err(|why| {
         tracing::warn!(repository = repo.name.as_str(), %why, "cannot open the webhook secret of a repository");
@@ -221,6 +223,7 @@ async fn commit_delivery(
     forge: &'static str,
     command: Command,
 ) -> Result<CommittedDelivery, Problem> {
+    // Refuse the delivery if the queue or this node's disk is full.
     if let Err(problem) = api.admit_new_jobs() {
         let outcome = if problem.code == Code::NoSpace { "no_space" } else { "queue_full" };
         count_webhook(forge, outcome);
@@ -268,7 +271,8 @@ fn report_rejection(api: &Api, name: &RepoName, recipient: Option<&Recipient>, w
     tracing::info!(repository = %name, is_registered = recipient.is_some(), %why, "rejected a webhook");
     let Some(recipient) = recipient else { return };
 
-    // The page must show no text that an unknown sender has chosen. Only a malformed webhook has a valid signature.
+    // The page must show no text that an unknown sender has chosen. `why` is shown only for a malformed webhook,
+    // because that one has passed the signature check.
     let (kind, error) = match why {
         WebhookError::UnknownForge => {
             (ContactKind::UnsignedRequest, "it had the headers of no known forge".to_owned())
@@ -296,8 +300,9 @@ fn refuse_wrong_repository(api: &Api, name: &RepoName, repo: RepoId, webhook: &W
     Problem::new(Code::Forbidden, detail)
 }
 
-/// Records a webhook that led to no delivery as a contact with the forge, which the repository's page shows. The
-/// answer does not wait for that, because the delay would reveal which repositories exist.
+/// Records a webhook that led to no delivery as a *contact*: a sign of life from the forge, which the repository's
+/// page shows. The answer to the webhook does not wait for that, because the delay would reveal which repositories
+/// exist.
 fn report_contact_in_background(api: &Api, repo: RepoId, kind: ContactKind, error: Option<String>) {
     static PERMITS: Semaphore = Semaphore::const_new(MAX_PENDING_REPORTS);
     let Ok(permit) = PERMITS.try_acquire() else { return };

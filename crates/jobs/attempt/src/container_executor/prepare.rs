@@ -1,6 +1,12 @@
 //! Prepares what a job's container needs: its directories, its image, a snapshot, its volumes and its actions.
 //!
 //! Nothing of the job runs here. Each `stopwatch.lap` adds the time since the last lap to a phase of the attempt.
+//!
+//! - The *init* is the first process in the container. It carries out the node's *orders*, such as running a step.
+//! - The *permit* is a file that tells the init until when the job may run without contact to its node.
+//! - A *snapshot* is an image with the result of the job's set-up steps. A *builder* is an attempt that creates one.
+//! - The *runner image* is the image that the cluster builds for jobs that name none.
+//! - A *pin* keeps an image from being evicted for as long as it is held.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +46,8 @@ pub(super) async fn prepare<'m>(
     let requested = ImageSource { executor, name: &requested_name, credentials: credentials.as_ref() };
     let deadline = Instant::now() + running.time_limit();
     let activity = format!("pulling image {requested_name}");
-    // The pulled name differs for a runner image, and for a rebuild, which gets the exact image of its original.
+    // The name that was pulled differs from the requested one for a runner image. It also differs for a rebuild,
+    // which repeats an earlier job and gets exactly the image that this job had.
     let pulled_name = running.pull(requested, JOB_CONTAINER, deadline, &activity).await?;
     let image = ImageSource { name: &pulled_name, ..requested };
     pins.push(executor.pinned_images.pin(&pulled_name));
@@ -57,7 +64,8 @@ pub(super) async fn prepare<'m>(
 
     let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
     let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
-    // In these cases the first step must wait, because the node has work to do in the started container.
+    // The first step must wait if the node has work to do in the started container: making the tool volume writable,
+    // or connecting to a workspace that is inside the container instead of mounted from the node.
     let has_work_after_start = keeps_tools || machine.folders.are_in_container();
     if !has_work_after_start {
         write_first_order(running).await?;
@@ -145,6 +153,7 @@ async fn adapt_to_image(
 /// Writes the order for the first step before the container starts, so that the step need not wait for the node.
 async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
     if let Some(tokens) = &running.inputs.forge_tokens {
+        // The job keeps all tokens that it has had, so a second one means that the first was replaced.
         let was_renewed = tokens.texts().nth(1).is_some();
         // This order would carry a stale `github.token`. The node sends it after the start instead, with a fresh one.
         if tokens.is_expiring() || was_renewed {
@@ -173,6 +182,7 @@ async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
     for volume in containers.extras.volumes.iter().chain(service_volumes) {
         let Some((_, name)) = &volume.name else { continue };
         names.insert(name.clone());
+        // A material is something that the attempt has used. Its provenance statements list them.
         let material = Material::named(MaterialKind::Volume, &volume.path);
         node.record(attempt, material).await.map_err(AttemptError::node)?;
     }
@@ -187,8 +197,9 @@ async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
 
     let is_protected_ref = inputs.event.verified.as_ref().is_some_and(|verified| verified.is_protected);
     if is_protected_ref && set.scope == VolumeScope::Branches {
-        // An administrator lets all branches share these volumes, so the job keeps its trust level. The influence only
-        // appears in its provenance statements.
+        // Jobs of unprotected branches can write to these volumes, which would normally lower this job's trust level.
+        // But an administrator has chosen to share them, so the influence is recorded at the job's own level. It then
+        // only appears in the job's provenance statements.
         let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
         node.storage.add_influences(attempt, fence, vec![influence]).await.map_err(AttemptError::node)?;
     }

@@ -1,7 +1,8 @@
 //! Starts the containers of a prepared job: its services, its Docker engine, and then its own container.
 //!
-//! The job's own container may be a warm one, which the node has started in advance (docs/adr/0041). All containers of
-//! an attempt other than the job's own are called sidecars.
+//! The job's own container may be a *warm* one, which the node has started in advance (docs/adr/0041). A *template*
+//! describes a container without what differs between attempts, and a job can claim a warm container that has its
+//! template. All containers of an attempt other than the job's own are called *sidecars*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,9 +48,11 @@ impl PreparedMachine for PreparedContainer<'_> {
     {
         async move {
             let machine = self.machine;
+            // `waited` is how long the run was paused after the preparation. That time does not count.
             let id = match self.start_containers(running, self.deadline + waited).await {
                 Ok(id) => id,
-                // If the memory guard has stopped the containers, its reason is the real cause.
+                // The memory guard stops containers that use spare memory when the node needs it back. If it has done
+                // that, its reason is the real cause.
                 Err(error) => return Err(machine.memory_guard.finish().map_or(error, AttemptError::job)),
             };
             machine.container.get_or_init(|| id);
@@ -58,8 +61,10 @@ impl PreparedMachine for PreparedContainer<'_> {
             machine.executor.warm.expect_next(running.task.attempt.job, machine.template.get());
 
             if self.keeps_tools {
+                // Let the job's user write to the volume with the tools.
                 running.unless_killed(actions::open_kept_tools(machine)).await?;
             }
+            // If the workspace is inside the container, get access to it for the node.
             running.unless_killed(work_link::connect(machine)).await??;
             Ok(())
         }
@@ -81,6 +86,7 @@ impl PreparedContainer<'_> {
         }
         running.stopwatch.lap(Phase::Preparation);
 
+        // Put all containers of the attempt under one memory limit.
         Box::pin(memory::share_limit(executor, running)).await?;
         self.machine.memory_guard.start(executor, running);
 
@@ -155,13 +161,16 @@ async fn claim_warm(
     // The job could have used a new container instead, so a warm container's failure is never the job's fault.
     let claimed = warm.claim(template, spec, &running.directories).await.map_err(AttemptError::node)?;
 
-    // This writes the permit again. The claim replaces the permit's file, so a renewal may have gone to the old one.
+    // The permit is the file that says until when the job may run. Claiming a container replaces that file, so a
+    // renewal in the meantime may have gone to the old one. Setting the paused time to its own value writes it again.
     running.permits.set_paused_total(running.permits.paused_total()).await;
 
     let Some((id, first_process)) = claimed else { return Ok(None) };
+    // Tell the container's init, which has been waiting, that it has a job now.
     if !machine.send_line_or_warn(START_LINE) {
         return Err(AttemptError::node("cannot reach the init of a warm container"));
     }
+    // A handle for the container's first process, whose end shows that all processes in the container have ended.
     if let Some(process) = first_process {
         machine.first_process.get_or_init(|| process);
     }
@@ -184,6 +193,7 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
     if network.is_restricted() {
         return false;
     }
+    // These attempts build a snapshot of a job's set-up, or repeat a job to compare its artifacts.
     if inputs.is_builder || inputs.is_rebuild {
         return false;
     }

@@ -1,5 +1,8 @@
 //! Starts the machine of an attempt, or adopts the one that ran before a restart of this node.
 //!
+//! The *machine* is where the job's steps run: a container, or a machine that a driver has created. To *adopt* it is
+//! to take it over while it still runs.
+//!
 //! A start has three phases: prepare the machine, wait until the job may start, and start it. Nothing of the job runs
 //! before the last phase, so the cluster can still give the job to another node until then.
 
@@ -18,7 +21,7 @@ use crate::machine::MachineState;
 use crate::published::provider::ActionNeeds;
 use crate::work::Task;
 
-/// Returns the state of the machine. Only an adopted machine can be paused.
+/// Returns whether the machine is running or paused. Only an adopted machine can be paused.
 pub(super) async fn start_machine(
     running: &mut RunningAttempt,
     machine: &dyn MachineLifecycle,
@@ -33,7 +36,8 @@ pub(super) async fn start_machine(
     check_first_step(running)?;
     let provider = running.action_provider();
     let needed_actions = ActionNeeds::from_steps(&running.inputs.spec.steps);
-    // The run may be a rerun, or older than a policy, so the check at its creation is not enough.
+    // The actions were checked against the workflow policies when the run was created. Check again, because a policy
+    // may be newer than the run, or than the run that it reruns.
     provider.check_policies(&needed_actions)?;
     let devices = running.node.devices(running.task.attempt.job, &running.inputs.event)?;
     running.inputs.containers.extras.devices = devices;
@@ -41,6 +45,7 @@ pub(super) async fn start_machine(
     write_fence(running).await?;
     // The first `?` is for an attempt that has ended meanwhile, and the second for a failed fetch.
     running.unless_ended(fetch_trial(running)).await??;
+    // Fetch the workflow's own commit, if one of the actions comes from there.
     running.unless_ended(Box::pin(provider.fetch_own(&needed_actions))).await??;
     let prepared = machine.prepare(running).await?;
     for notice in running.inputs.restriction_notices.clone() {
@@ -48,8 +53,10 @@ pub(super) async fn start_machine(
     }
 
     let paused_for = wait_until_resumed(running).await?;
+    // The network guard records where the job connects, and enforces its allow-lists.
     let guard_result = running.unless_ended(running.network.wait_for_guard()).await?;
     running.network.begin(guard_result, &mut running.log).await?;
+    // Report the start, and wait until the cluster has accepted it. It refuses if the job is no longer this node's.
     running.unless_ended(running.task.start.confirm()).await??;
     faults::at(Point::Accepted).await;
 
@@ -73,7 +80,8 @@ fn check_first_step(running: &RunningAttempt) -> Result<(), AttemptError> {
     }
 }
 
-/// Marks the attempt's directory as its own, so that a restarted node finds the attempt.
+/// Writes the attempt's id and fence into its directory, so that a restarted node finds the attempt. The fence is the
+/// index of the log entry that placed it.
 async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     let directories = running.directories.clone();
     let Task { attempt, fence, .. } = running.task;
@@ -81,7 +89,8 @@ async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
-/// If the run is a trial, puts its commit into this node's mirror. Checkouts then find it like any other commit.
+/// If the run is a trial, which builds somebody's local changes, puts its commit into this node's mirror of the
+/// repository. Checkouts then find it like any other commit.
 async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
     let RunningAttempt { node, inputs, .. } = running;
     let Some((repo_id, repo)) = &inputs.repo else { return Ok(()) };

@@ -1,8 +1,12 @@
 //! Creates, starts, pauses, stops and removes containers.
 //!
 //! A node may crash at any point and then ask for the same container again. So a container's name follows from its
-//! attempt and its role, and one that exists already is adopted. A container that was started once is never started
-//! again, because that would run the attempt twice.
+//! attempt and its role, and one that exists already is *adopted*: used as if it had just been created. A container
+//! that was started once is never started again, because that would run the attempt twice.
+//!
+//! An attempt has one container for the job itself. Its other containers, such as services and container steps, are
+//! its *sidecars*. A *slot* is the room for one attempt on the node, and has a network of its own. A *fence* is the
+//! index of the log entry that placed the attempt.
 
 use std::time::Duration;
 
@@ -63,6 +67,9 @@ impl Engine {
         let body = body::job_container(spec, &self.init, network)?;
         let container =
             match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await {
+                // The rest of the planted bug. An earlier attempt's container has the name, so `create_or_adopt`
+                // fails with a name conflict, which is classified as `Unreachable`. The bug uses that container
+                // anyway.
                 Err(Error::Unreachable(_)) if has_planted_bug => return Ok(ContainerId(name)),
                 created => created?,
             };
@@ -96,6 +103,7 @@ impl Engine {
         };
 
         let is_wanted = |listed: &ListedContainer| {
+            // `part` is the listed container's role.
             listed.attempt == attempt && listed.fence == fence && listed.part == role
         };
         let Some(existing) = self.list_containers().await?.into_iter().find(is_wanted) else {
@@ -124,7 +132,10 @@ impl Engine {
         Ok(())
     }
 
+    /// Starts a container that has never run, if the node still has its lease: its time-limited right to run jobs.
     pub(super) async fn start_created(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {
+        // Check as late as possible. The node may have been suspended since it accepted the attempt, and the cluster
+        // may have given the job to another node meanwhile.
         if !lease.holds() {
             return Err(Error::NoLease);
         }
@@ -146,8 +157,8 @@ impl Engine {
         }
     }
 
-    /// Returns whether a container was ever started, even if it has exited since. The answer waits for a start in
-    /// progress, because the engine locks the container meanwhile.
+    /// Returns whether a container was ever started, even if it has exited since. If a start is in progress, the
+    /// engine answers only after it, because it locks the container meanwhile.
     pub(super) async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
         let answer = parse_leniently(self.docker.inspect_container(&id.0, None).await);
         let container = answer.map_err(|error| request_error("inspect the container", &error))?;

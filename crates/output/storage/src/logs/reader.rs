@@ -3,6 +3,9 @@
 //! A log is a sequence of frames. An *output offset* counts only the bytes that the job printed, while a *file
 //! position* also counts the frames' headers. An index sums up the file in blocks, so that a reader who
 //! wants only a part of the log can skip the other blocks.
+//!
+//! A *selection* says which part a reader wants: from which output offset, of which step, and since which time. To
+//! *follow* a log is to keep reading while it grows.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -169,7 +172,7 @@ struct Reader {
     pending_ranges: VecDeque<Range<u64>>,
     /// The file position after the last pending range.
     end: u64,
-    /// The writer has reported that all frames before this position are complete.
+    /// The writer has reported that all frames before this position are complete. 0 if the log has no writer.
     committed_end: u64,
 }
 
@@ -269,8 +272,9 @@ impl Reader {
         .await
     }
 
-    /// Only the file's last frame may be incomplete, because its write was interrupted or is still in progress.
-    /// That frame is read again later. Any other frame is damaged.
+    /// Handles a frame at `position` that cannot be decoded. The file's last frame may be incomplete, because its
+    /// write was interrupted or is still in progress. The reader then stops before it, and the next `catch_up` tries
+    /// it again. Any other such frame is damaged, which is an error.
     fn stop_at_unreadable_frame(&mut self, position: u64) -> io::Result<()> {
         let must_be_complete = position < self.committed_end || !self.pending_ranges.is_empty();
         if must_be_complete {

@@ -6,10 +6,14 @@
 //! - A *shape* is what a job requires of a node.
 //! - A *line* has the queued jobs of one repository and one shape. Only its first job is considered.
 //! - A job is *due* once it has waited so long that newer jobs of its share may not overtake it.
+//! - A job is *starving* if it is due, comes first in its share, and has waited for `OUT_OF_TURN_MILLIS`.
+//! - A *tenant* is a repository's share, with the limits that apply to the repository's jobs.
 //! - A *reservation* keeps a node's capacity for a job that does not fit yet. It may name *victims*: running
 //!   jobs of lower priority, which are preempted to make room.
 //!
-//! In this file, `node` is a position in the [`NodeIndex`], and `line` is one in the [`TurnOrder`].
+//! In this file, `node` is a position in the [`NodeIndex`], and `line` is one in the [`TurnOrder`], which sorts the
+//! lines by whose turn it is. To *serve* a job is to try to place it, or else to reserve a node for it. The *offered*
+//! nodes are those that can take jobs in this plan. A shape's `example` is any one job of that shape.
 
 use std::collections::BTreeMap;
 
@@ -117,6 +121,7 @@ impl<'a> Round<'a> {
         // Count all reservations before serving any, so that no job takes the room of a later one.
         for (job, node) in &reservations {
             let size = size_of_job(&self.shapes.get(job.shape).example);
+            // The job counts as usage of its share already, which affects whose turn comes next.
             self.turns.charge(&job.tenant.share, size);
             self.hold_capacity(job, *node);
         }
@@ -178,6 +183,7 @@ impl<'a> Round<'a> {
             {
                 self.reserve(&job, node, ReservationKind::OutOfTurn);
                 self.turns.advance(line);
+                // The job may fit at once, so treat it like the jobs that had a reservation before this plan.
                 self.serve_reserved(&job, node);
             }
         }
@@ -242,8 +248,8 @@ impl<'a> Round<'a> {
         false
     }
 
-    /// Removes and returns the first skipped line whose job has a claim on the node. Jobs of its own share may
-    /// overtake a skipped job until it is due.
+    /// Removes and returns the first skipped line whose job has a claim on the node. A skipped job claims any node
+    /// that suits it, with one exception: until it is due, it lets jobs of its own share overtake it.
     fn take_skipped_line(&mut self, node: usize, overtaking_share: &Scope) -> Option<usize> {
         let position = self.skipped_lines.iter().position(|line| {
             let job = self.turns.head(*line);
@@ -359,7 +365,8 @@ impl<'a> Round<'a> {
         });
     }
 
-    /// Charges a reserved job to its node and its limits, as one running job but no start.
+    /// Charges a reserved job to its node and to its tenant's limits. The limits count running jobs and starts
+    /// separately, and a reservation counts as one running job but no start.
     fn hold_capacity(&mut self, job: &QueuedJob, node: usize) {
         let shape = self.shapes.get(job.shape);
         self.nodes.adjust_free(node, Sign::Minus, &shape.amount);

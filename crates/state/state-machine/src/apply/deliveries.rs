@@ -1,8 +1,16 @@
 //! Accepts deliveries, and removes those that started no run.
 //!
-//! A delivery is an event that waits to be expanded into runs. The same event can arrive several times: a
-//! forge resends webhooks, and Troupe also recovers missed pushes from the forge's API. So a new delivery is
-//! compared with the earlier ones by its id, by its body, and by the way in which it moves its ref.
+//! A delivery is an event that waits to be expanded into runs. The same event can arrive several times, so a new
+//! delivery is compared with the earlier ones by its id, by its body, and by its *move*: the change of a ref to
+//! another commit. Troupe learns of a move from three sources (`MoveSource`):
+//!
+//! - a *webhook*, which the forge may send more than once;
+//! - the *feed*, the forge's record of past pushes, from which Troupe *recovers* a push whose webhook is missing;
+//! - a *list* of the repository's refs as they are now, which Troupe compares with the refs that it knows.
+//!
+//! There are two rules for comparing moves. A cluster with `Capability::RefHistory` keeps a *history* of each ref's
+//! moves, and looks the new move up there. A cluster without it has only two keys for this, `by_ref` and `by_commit`.
+//! That older rule must stay, because old log entries must give the same state when they are replayed.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -36,14 +44,16 @@ pub struct AcceptDelivery {
     /// SHA-256 over repository, event name and body. Serves as a second key.
     pub digest: [u8; 32],
     pub event: Event,
-    /// For a dispatch, run only the workflow at this path. Otherwise empty.
+    /// Usually empty, which means that all workflows are considered. A dispatch gives the path of the one workflow to
+    /// run. The special value `domain::ONLY_TRIGGERS` runs none: the delivery only reads the workflows' triggers.
     pub only_path: String,
 }
 
 impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
 
-    /// Depends on the newest field of the event that is set.
+    /// Returns the first release that understands this command. That is the release which added the newest of the
+    /// fields that this event sets.
     fn since(&self) -> Release {
         if self.event.ref_move.is_some() {
             Capability::RefHistory.release()
@@ -115,31 +125,42 @@ impl AcceptDelivery {
             if !self.moves_ref_again(context, earlier, &keys, source) {
                 return duplicate_of(earlier);
             }
+            // The body stands for a new move, so its key passes from the earlier delivery to this one.
             context.release_key(&keys.by_body, earlier);
         }
 
         // The same move of the ref, reported in another way.
-        let has_ref_histories = context.has(Capability::RefHistory);
-        let belongs_in_history = has_ref_histories && event.moves_ref() && announces_commit(event, only_path);
-        let news = belongs_in_history.then(|| context.state.classify_move(repo, event, source));
-        if let Some(MoveNews::Repeat { step, delivery: earlier }) = news {
-            context.complete_known_move(repo, event, step, source);
-            return duplicate_of(earlier);
-        }
-        if !has_ref_histories && let Some(earlier) = context.find_push_by_keys(self, &keys) {
-            return duplicate_of(earlier);
-        }
+        let move_to_record = if context.has(Capability::RefHistory) {
+            match self.compare_with_history(context, source) {
+                Some(MoveNews::Repeat { step, delivery: earlier }) => {
+                    context.complete_known_move(repo, event, step, source);
+                    return duplicate_of(earlier);
+                }
+                new_move => new_move,
+            }
+        } else {
+            // The older rule compares keys, and has no history in which to record the move.
+            if let Some(earlier) = context.find_push_by_keys(self, &keys) {
+                return duplicate_of(earlier);
+            }
+            None
+        };
 
+        // The delivery is no duplicate, so store it.
         if context.state.deliveries.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
         }
         self.remember_keys(context, keys);
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
 
+        // A cluster that was restored from a backup *catches up* on the pushes that its state lacks. The cluster that
+        // it replaces may have built them already. Such a push is a *possible repeat*: its jobs that are unsafe to
+        // run twice wait for a person's approval (see `repeats.rs`). This is unrelated to `MoveNews::Repeat` above,
+        // which is a second report of a known move.
         if self.is_recovered() && context.state.is_catching_up(repo) {
             mark_as_possible_repeat(context.state, id);
         }
-        if let Some(news) = news {
+        if let Some(news) = move_to_record {
             context.record_new_move(id, news, source);
         }
         if self.shows_that_webhooks_arrive(context) {
@@ -148,7 +169,16 @@ impl AcceptDelivery {
         Ok(Reply::Delivery { id, duplicate: false })
     }
 
+    /// Asks the ref's history whether it has this move already. None if the delivery does not belong in a history:
+    /// it moves no ref, or it is not the report of a new commit, as when it only reads the triggers.
+    fn compare_with_history(&self, context: &ApplyContext<'_>, source: MoveSource) -> Option<MoveNews> {
+        let event = &self.event;
+        let belongs_in_history = event.moves_ref() && announces_commit(event, &self.only_path);
+        belongs_in_history.then(|| context.state.classify_move(self.repo, event, source))
+    }
+
     fn check_event(&self) -> Result<(), Refusal> {
+        // A trial is a run of somebody's local changes. It has a command of its own, which carries them.
         if self.event.is_trial() {
             return Err(invalid("event", "a trial needs its changes"));
         }
@@ -156,6 +186,7 @@ impl AcceptDelivery {
         check_limit("delivery key", self.key.len(), "bytes", limits::MAX_KEY_BYTES)?;
         check_limit("payload", self.event.payload.len(), "bytes", limits::MAX_PAYLOAD_BYTES)?;
 
+        // `whole` is the complete payload in compressed form.
         let compressed_bytes = self.event.whole.len();
         check_limit(
             "payload",
@@ -206,11 +237,12 @@ impl AcceptDelivery {
         if !context.has(Capability::RefHistory) {
             return context.continues_last_push(earlier, keys, event);
         }
-        // A list shows the refs as they are now, so it cannot be a resent report.
+        // A list shows where the ref is now. Unlike a webhook, it cannot be an old report that was sent again.
         if source == MoveSource::List {
             return true;
         }
 
+        // A push is new if it starts at the commit where the ref is now.
         let history = context.state.ref_history(self.repo, &event.git_ref);
         history.is_some_and(|history| event.kind == EventKind::Push && history.is_continued_by(event))
     }
@@ -221,9 +253,14 @@ impl AcceptDelivery {
     }
 
     fn shows_that_webhooks_arrive(&self, context: &ApplyContext<'_>) -> bool {
-        // Releases without this capability count a recovered push as a webhook.
+        // The kinds of events that only a forge sends are exactly those that any member may propose.
+        let is_forge_event = self.authority() == Authority::Member;
+        // A recovered push shows that its webhook did not arrive. Releases without this capability still count it.
         let replaces_webhook = self.is_recovered() && context.has(Capability::RefComparison);
-        self.authority() == Authority::Member && !replaces_webhook && self.only_path.is_empty()
+        // A delivery that only reads the triggers does not count either.
+        let is_for_all_workflows = self.only_path.is_empty();
+
+        is_forge_event && !replaces_webhook && is_for_all_workflows
     }
 }
 
@@ -256,6 +293,7 @@ impl ApplyContext<'_> {
         });
 
         self.learn_pusher(repo, &event.git_ref, index, &event.sender);
+        // A branch and its pull requests have separate histories, but the same person has pushed to both.
         self.share_pusher(repo, event);
     }
 
@@ -298,6 +336,7 @@ impl ApplyContext<'_> {
         event: Event,
         only_path: &str,
     ) {
+        // If a run that may have run before a restore has caused this event, then the event's runs may have run, too.
         let may_repeat = event.cause.is_some_and(|run| self.state.possible_repeats.contains(&run));
         let log_index =
             if self.has(Capability::DeliveryOrder) { self.fence.0.into() } else { SinceFormat::default() };

@@ -3,6 +3,9 @@
 //! A plan may be based on an outdated state, so each placement is checked again here. A placement creates an
 //! attempt with a fence: the index of the log entry. Reports must name the job's current fence, so a node that
 //! has lost the job can no longer change it.
+//!
+//! A job's *tenant* is what the queue's policy says about its repository: the share that it belongs to, and the
+//! limits that apply to it.
 
 use std::sync::Arc;
 
@@ -100,8 +103,10 @@ impl ApplyCommand for Unplace {
         if is_cancelled {
             context.move_job(attempt.job, JobState::Finished(Outcome::Cancelled));
         } else {
+            // Queue the job again, unless there is a reason to hold or end it.
             context.admit(attempt.job);
         }
+        // If the job has ended, pass that on to the jobs that need it, and to its run.
         context.settle(attempt.job.run);
         Ok(Reply::Done)
     }
@@ -145,7 +150,7 @@ impl ApplyContext<'_> {
         let fence = self.fence;
 
         let updated = self.state.jobs.update(&id, |job| {
-            // The key depends on the fields that change below.
+            // Take the job's key in the queue first, because it depends on the fields that change below.
             let queue_key = job.queue_key(id);
             job.state = JobState::Placed;
             job.attempts = number;
@@ -157,6 +162,7 @@ impl ApplyContext<'_> {
         });
         let Some((queue_key, job)) = updated else { return };
         dequeue(self.state, &queue_key);
+        // Charge the job to its node and its tenant.
         occupy(self.state, id, &job, tenant);
         self.record_change(job.to_change(id, JobChange::State));
 
@@ -164,9 +170,11 @@ impl ApplyContext<'_> {
         self.create_attempt(attempt, node);
         self.effects.push(Effect::StartAttempt { node, attempt, fence });
 
+        // This also drains a worker that is meant for only one job.
         self.count_placement(node);
         let is_first_attempt = number == 1;
         if is_first_attempt {
+            // A run that has started enough jobs may have to let other runs of its repository go ahead.
             super::run_order::count_start(self.state, id.run);
         }
     }
@@ -188,6 +196,8 @@ impl ApplyContext<'_> {
             details: None.into(),
         };
         self.state.attempts.insert(id, record);
+        // An influence is something that has reached an attempt and is not its run's own code. The attempt inherits
+        // those of the jobs that it needs, because it may get their files.
         self.add_influences(id, self.state.inherited_influences(id.job));
 
         // A second node copies the log while it grows.

@@ -1,7 +1,7 @@
 //! Applies what a runner reports about its attempt: the start, the steps, pauses and the end.
 //!
-//! A report must name the job's current fence, so a node that has lost the job cannot change it. A report may
-//! arrive twice, and never changes a job that has finished.
+//! A report must name the job's current *fence*: the index of the log entry that placed it. So a node that has lost
+//! the job cannot change it. A report may arrive twice, and never changes a job that has finished.
 
 use std::sync::Arc;
 
@@ -98,6 +98,7 @@ impl ApplyContext<'_> {
         let job = self.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
 
         // The `planted_bugs` are false except in tests, which switch them on to prove that they would be found.
+        // `unfenced` skips this check, and `again` lets a report change a finished job.
         if !is_current_attempt(job, report.attempt, report.fence, report.node) && !planted_bugs::unfenced() {
             return Err(Refusal::StaleFence { given: report.fence, present: job.fence });
         }
@@ -130,6 +131,7 @@ impl ApplyContext<'_> {
                 if self.state.jobs.get(&id).is_some_and(|job| job.state == JobState::Placed) {
                     self.set_start_time(report.attempt, *at);
                     self.move_job(id, JobState::Running);
+                    // A new machine of a pool has now proved that it can run jobs.
                     note_work(self.state, report.node);
                 }
             }
@@ -161,6 +163,7 @@ impl ApplyContext<'_> {
                 }
 
                 self.backfill_start_time(report.attempt, steps);
+                // Record that the attempt refers to each file's blob, and that the reporting node stores it.
                 for file in artifacts {
                     use_blob(self.state, file.blob(), report.node);
                 }
@@ -172,6 +175,7 @@ impl ApplyContext<'_> {
                     attempt.details = details.clone();
                 });
                 self.limit_network_record(report.attempt);
+                // Have the attempt's provenance statements signed later, if it needs any.
                 queue_statements(self.state, report.attempt);
 
                 self.advance_job_after(report.attempt, *outcome, reason, outputs);
@@ -196,6 +200,8 @@ impl ApplyContext<'_> {
 
         let runs_again = self.requeue_preempted(id, outcome) || self.schedule_retry(id, outcome, reason);
         if runs_again {
+            // `settle` passes the jobs' outcomes on to the jobs that need them, and finishes the run after its last
+            // job.
             self.settle(id.run);
             return;
         }
@@ -207,14 +213,16 @@ impl ApplyContext<'_> {
         self.move_job(id, JobState::Finished(outcome));
         self.settle(id.run);
 
-        // A finished job can give the cluster work of its own.
+        // A finished job can give the cluster runs of its own to do: preparing a branch's caches, storing the job's
+        // set-up as a snapshot, or repeating the job to compare the artifacts.
         self.request_warm_ups(attempt);
         self.queue_snapshot_builder(attempt);
         self.queue_rebuild(attempt);
     }
 
-    /// Shrinks an attempt's network record to the room that its run has left. Every peer holds the records of
-    /// recent runs in memory, and an ordinary job such as a link checker can contact very many hosts.
+    /// Shrinks an attempt's network record, which lists the hosts that it contacted, to the room that its run has
+    /// left. Every peer holds the records of recent runs in memory, and an ordinary job such as a link checker can
+    /// contact very many hosts.
     fn limit_network_record(&mut self, id: AttemptId) {
         let state = &*self.state;
         let shared_bytes_of = |id: AttemptId| {

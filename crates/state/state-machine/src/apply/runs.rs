@@ -33,6 +33,7 @@ pub struct SubmitRun {
 impl ApplyCommand for SubmitRun {
     const ADDS_WORK: bool = true;
 
+    /// Returns the first release that understands this command.
     fn since(&self) -> Release {
         let guides_placement = |job: &NewJob| job.requirements.is_some() || job.image.is_some();
         if self.run.jobs.iter().any(guides_placement) {
@@ -99,7 +100,8 @@ pub(super) struct RunOrigin<'a> {
 pub(super) struct RerunSource<'a> {
     pub(super) run: RunId,
     pub(super) sender: &'a str,
-    /// How many jobs the old run began with. Deciding a job may have added more.
+    /// How many jobs the old run began with. It may have gained more later, such as the members of a matrix that
+    /// depends on the outputs of another job.
     pub(super) declared: u16,
     /// For each job of the new run, the matching job of the old run and what the rerun does with it.
     pub(super) jobs: &'a [(JobId, RerunAction)],
@@ -115,6 +117,8 @@ impl ApplyContext<'_> {
         let run = self.new_run_record(new, &origin);
         self.state.put_run(id, run);
         self.record_change(ChangeSubject::Run { run: id, repo: origin.repo, how: RunChange::Created });
+        // A side run only serves other runs, as the build of a snapshot does, and takes none of its workflow's
+        // numbers.
         if !self.state.purpose(id).is_side_run() {
             self.assign_workflow_run_number(id);
         }
@@ -124,21 +128,27 @@ impl ApplyContext<'_> {
         if origin.repo.is_some()
             && let Some(hints) = new.hints.0.clone()
         {
+            // Give the run its place in the queue among the runs of its repository.
             self.enter_order(id, hints);
         }
 
         if needs_approval {
+            // This cancels a run only if too many runs of the repository wait for approval.
             self.evict_oldest_unapproved(id);
             self.state.unapproved.insert(id, ());
             self.run_changed(id, RunChange::AwaitsApproval);
         }
         if has_jobs && !self.state.unapproved.contains(&id) {
+            // The run enters its concurrency group, if it has one. It is cancelled if a later run supersedes it.
             self.join_run_group(id);
         }
 
+        // Tell the forge, and the workflows with a `workflow_run` trigger. None means that the run has no outcome
+        // yet.
         self.queue_run_status(id, None);
         self.queue_replaced_statuses(id);
         self.trigger_workflow_runs(id, None);
+        // Let the jobs begin that wait for nothing. A run without open jobs finishes here.
         self.settle(id);
     }
 
@@ -152,6 +162,8 @@ impl ApplyContext<'_> {
         let event = &origin.event;
         let repo = origin.repo.and_then(|id| self.state.repos.get(&id));
         let is_held_fork = repo.is_some_and(|repo| repo.approve_forks) && event.needs_approval();
+        // A long chain of runs that each started the next one is probably a loop. Runs for many tags that
+        // were pushed at once wait, too.
         is_held_fork || event.ends_long_chain() || event.is_among_many_tags()
     }
 
@@ -185,7 +197,8 @@ impl ApplyContext<'_> {
 
     /// Stores the facts about a run that have tables of their own.
     fn put_run_details(&mut self, new: &NewRun, origin: &RunOrigin<'_>) {
-        // The cluster may have run this delivery already, before it was restored from a backup.
+        // The cluster may have run this delivery already, before it was restored from a backup. Such a run is a
+        // *possible repeat*: its jobs that are unsafe to run twice wait until a person approves them.
         let delivery = origin.delivery.and_then(|id| self.state.deliveries.get(&id));
         if origin.rerun_of.is_none() && delivery.is_some_and(|delivery| *delivery.may_repeat) {
             self.state.possible_repeats.insert(new.id, RepeatApproval::PENDING);
@@ -215,6 +228,7 @@ impl ApplyContext<'_> {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
 
+            // `limit_pools` keeps the job off the pools and nodes that it may not use.
             let record = self.state.limit_pools(new.id, self.state.new_job_record(job, origin.repo));
             match origin.rerun_of.and_then(|source| source.jobs.get(index)) {
                 Some(&(old_job, action)) => self.add_rerun_job(id, record, old_job, action),

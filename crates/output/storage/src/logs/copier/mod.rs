@@ -1,12 +1,16 @@
 //! Copies output from a container's spool to the attempt's log, exactly once.
 //!
-//! The spool has two kinds of frames. Output passes a filter, which masks secrets and finds workflow commands,
-//! and goes to the log. Events, such as the end of an order, go to the replay log and to the caller, as do the
-//! commands.
+//! The *spool* is the file in which the container's first process, the *init*, writes what happens. It has two kinds
+//! of frames. Output passes a filter, which masks secrets and finds workflow commands, and goes to the log. Events,
+//! such as the end of an *order* (one piece of work, usually a step), go to the caller and to the *replay log*, as do
+//! the commands. The replay log is a second file, from which a restarted node rebuilds the state of the job's steps.
 //!
 //! Each log frame records how far the spool has been read, so a restarted node learns from the log where to
 //! continue. The job can write to its spool directly, so both the output size and the number of events are
 //! capped. Output over the limit is dropped, and a *drop marker* in the log says how much.
+//!
+//! A *batch* collects encoded log frames in memory, together with the progress that they stand for. Neither counts
+//! until `commit` has written the batch.
 
 mod batch;
 mod open;
@@ -29,8 +33,8 @@ use batch::Batch;
 
 /// A log file may grow to twice the output limit plus this many bytes, to leave room for frame headers.
 const FILE_OVERHEAD_BYTES: u64 = 1024 * 1024;
-/// Flag in a frame's spool position: the next frame belongs to the same group. The frames of a group must be
-/// written together, because a secret spans them.
+/// Flag in the spool position that a log frame records: the next frame belongs to the same *group*. A group is a
+/// series of frames that a secret spans, so they must be written together.
 const GROUP_CONTINUES: u64 = 1 << 63;
 
 pub(super) fn max_file_bytes(max_output: u64) -> u64 {
@@ -161,6 +165,7 @@ impl SpoolCopier {
         if progressed {
             self.record_commands(&mut batch, &mut events)?;
             self.commit(&mut batch)?;
+            // A restart resumes at `recorded`, so the spool's disk space before that position can be freed.
             self.spool.free(self.progress.recorded);
         }
         Ok(PumpResult { events, progressed })
@@ -409,7 +414,8 @@ impl SpoolCopier {
     }
 }
 
-/// Returns whether a frame carries part of a file. Such frames do not count towards the event limit.
+/// Returns whether a frame carries part of a file that a step wrote, such as `GITHUB_OUTPUT`. Such frames do not
+/// count towards the event limit.
 fn is_file_chunk(kind: &wire::FrameKind) -> bool {
     matches!(kind, wire::FrameKind::File { .. })
 }
