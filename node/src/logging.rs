@@ -20,9 +20,9 @@ const LIBRARY_DEFAULTS: &str = "openraft=warn,openraft::core::heartbeat=error,op
 const LIBRARY_LIMITS: &str = "ractor_cluster=warn";
 
 /// Maps log targets of earlier releases to their current names, so that existing `log.level` values keep working.
-const MOVED_TARGETS: [(&str, &str); 30] = [
+const MOVED_TARGETS: [(&str, &str); 37] = [
     ("actors", "expansion"),
-    ("actors::app", "attempt::node::local_peer"),
+    ("actors::app", "attempt::local_peer"),
     ("actors::attempt", "attempt"),
     ("actors::queue::missed_webhooks", "actors::forges::missed_webhooks"),
     ("actors::queue::notifier", "actors::forges::outbox::notifications"),
@@ -35,6 +35,13 @@ const MOVED_TARGETS: [(&str, &str); 30] = [
     ("actors::runner::report", "attempt::report"),
     ("actors::secrets", "job_context::job_secrets"),
     ("addresses", "egress"),
+    ("attempt::builtin::cache", "attempt::job_files::cache_lookup"),
+    ("attempt::container_executor::start", "attempt::container_executor::adopt"),
+    ("attempt::disk::mirrors", "attempt::node::mirrors"),
+    ("attempt::node::toolkit", "attempt::running::job_server"),
+    ("attempt::running::attempt", "attempt::attempt_state"),
+    ("attempt::running::network_watch", "attempt::attempt_state::network_watch"),
+    ("attempt::running::permit", "attempt::attempt_state::permit"),
     ("buckets", "replication::buckets"),
     ("connections", "forge_api"),
     ("connections::sign_in", "sign_in"),
