@@ -32,7 +32,10 @@ impl ClusterStorage {
     /// Seals an attempt's log and waits until all its output is replicated. Returns the command that reports
     /// the result, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, report: AttemptReport) -> Command {
-        let Some(mut blobs) = self.output_blobs(&report) else { return Command::Report(report) };
+        let Some(mut blobs) = self.blobs_to_wait_for(&report) else {
+            // The report need not wait for anything, not even for the sealing of the log.
+            return Command::Report(report);
+        };
         let mut failures = BTreeSet::new();
 
         let log = self.seal_own_log(report.attempt).await.unwrap_or_else(|error| {
@@ -97,21 +100,23 @@ impl ClusterStorage {
         replications.buffer_unordered(MAX_CONCURRENT_COPIES).collect().await
     }
 
-    /// Returns the blobs of an attempt's artifacts and caches. None if the report can be sent as it is, without
-    /// even sealing the log.
-    fn output_blobs(&self, report: &AttemptReport) -> Option<BTreeSet<Blob>> {
+    /// Returns the blobs of an attempt's artifacts and caches, which need their copies before the report is sent.
+    ///
+    /// None if the report goes at once. On a peer, that includes an attempt that already has an outcome, for example
+    /// because it was declared lost. The peer then seals the log later.
+    fn blobs_to_wait_for(&self, report: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: reported_files, .. } = &report.what else { return None };
 
-        // A worker cannot seal a log later, so it seals and sends it now, even if the attempt was declared lost. The
-        // set is empty because the worker's peer does the replicating.
+        // A worker cannot seal a log later, so it always does that before it reports. The set is empty because
+        // the worker's peer does the replicating.
         if self.is_worker() {
             return Some(BTreeSet::new());
         }
 
         let attempt = state.attempts.get(&report.attempt)?;
-        let has_ended = attempt.outcome.is_some();
-        if has_ended || !state.replicates_blobs() {
+        let already_has_outcome = attempt.outcome.is_some();
+        if already_has_outcome || !state.replicates_blobs() {
             return None;
         }
 

@@ -3,6 +3,11 @@
 //! A *notice* records that a status has changed and is still to be sent. The state keeps its notices in three
 //! tables: `outbox` for runs, `job_outbox` for jobs, and `commit_outbox` for the statuses that belong to no
 //! present run. [`Notice`] stands for an entry of any of them.
+//!
+//! That a run has started is in no table. The sender keeps in memory which starts it has yet to report.
+//!
+//! If the forge refuses the repository's token, a commit's notice stays, marked `is_refused`. It is sent again once the
+//! repository has a new token.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +74,8 @@ impl Notice {
         }
     }
 
-    /// Returns whether the repository no longer reports statuses, or the status has no results left.
+    /// Returns whether the repository no longer reports statuses, or the notice is for a removed run whose saved status
+    /// is gone.
     pub(super) fn is_obsolete(&self, state: &ClusterState) -> bool {
         let destination = self.commit(state).and_then(|(repo, _)| message::destination(state, repo));
         if destination.is_none() {
@@ -77,13 +83,14 @@ impl Notice {
         }
 
         let Self::Commit(key @ (_, _, name)) = self else { return false };
-        **name != *COMBINED_STATUS && state.queued_status(key).is_none()
+        let is_of_removed_run = **name != *COMBINED_STATUS;
+        is_of_removed_run && state.queued_status(key).is_none()
     }
 
     /// Builds the command that removes the notice, unless the status has changed again since `fence`.
     ///
-    /// With `should_resend`, a commit's notice is kept until the repository has a better token. For runs,
-    /// `ReportStatus` does that.
+    /// `should_resend` says that the forge has refused the token. Only a commit's notice records that here. For a run
+    /// and its jobs, the sender records it with a separate command, `ReportStatus`.
     pub(super) fn sent_command(&self, fence: Fence, should_resend: bool) -> Command {
         match self {
             Self::Run(run) => NoticeSent { run: *run, fence }.into(),
@@ -93,7 +100,7 @@ impl Notice {
     }
 }
 
-/// Returns the notices in the state, except those that wait for a better token.
+/// Returns the notices in the state, except the refused ones.
 pub(super) fn stored(state: &ClusterState) -> impl Iterator<Item = Notice> {
     let jobs = state.job_outbox.iter().map(|(job, _)| Notice::Job(*job));
     run_notices(state).chain(commit_notices(state)).chain(jobs)

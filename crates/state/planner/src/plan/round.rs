@@ -14,6 +14,9 @@
 //! In this file, `node` is a position in the [`NodeIndex`], and `line` is one in the [`TurnOrder`], which sorts the
 //! lines by whose turn it is. To *serve* a job is to try to place it, or else to reserve a node for it. The *offered*
 //! nodes are those that can take jobs in this plan. A shape's `example` is any one job of that shape.
+//!
+//! To *advance* a line is to take its first job and charge its share for it. A *blocked* line gets no more turns in this
+//! plan. A *skipped* line is a blocked one whose job may still claim a node before a later job takes it.
 
 use std::collections::BTreeMap;
 
@@ -97,6 +100,7 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
     }
 
     let Round { placed_from, plan, .. } = round;
+    // These jobs leave the queue next. Remembering their lines saves the next plan a lookup for each.
     planner.lines.planned = placed_from;
     plan
 }
@@ -148,6 +152,7 @@ impl<'a> Round<'a> {
             if let Some((node, record)) = self.choose_node(job) {
                 return self.place(job, node, record);
             }
+            // With nobody to preempt, the job's present reservation is enough.
             if self.may_preempt()
                 && !self.waits_for_victims(job)
                 && let Some((node, victims)) = self.victims_for(job, Some(reserved_node))
@@ -181,6 +186,8 @@ impl<'a> Round<'a> {
                 && self.is_within_limits(&job)
                 && let Some(node) = self.node_to_reserve(&job)
             {
+                // Reserve even if the job fits now. Applying the reservation records that the share has used its
+                // hourly turn.
                 self.reserve(&job, node, ReservationKind::OutOfTurn);
                 self.turns.advance(line);
                 // The job may fit at once, so treat it like the jobs that had a reservation before this plan.
@@ -198,7 +205,7 @@ impl<'a> Round<'a> {
         job.turn.due <= self.now
     }
 
-    /// Handles the line's first job: places it, preempts jobs for it, or skips the line for this plan.
+    /// Handles the line's first job: places it, preempts jobs for it, or blocks the line.
     fn serve_line(&mut self, line: usize) {
         let job = self.turns.head(line).clone();
         if !self.is_within_limits(&job) {
@@ -239,8 +246,8 @@ impl<'a> Round<'a> {
             if self.is_within_limits(&job) {
                 self.reserve(&job, node, ReservationKind::InTurn);
                 self.turns.advance(line);
-                // Reconsider the share's skipped lines: its rank has changed, and this line's next job may
-                // come first.
+                // Advancing has charged the share and uncovered this line's next job. So the share's skipped
+                // lines must wait for their turn again.
                 self.turns.unblock_share_of(line, &mut self.skipped_lines);
                 return true;
             }
@@ -260,6 +267,8 @@ impl<'a> Round<'a> {
     }
 
     /// Finds a node and the jobs to preempt there. Tries the node that the job has reserved first.
+    ///
+    /// The list is empty if jobs that are already stopping will free enough room.
     fn victims_for(&mut self, job: &QueuedJob, reserved_node: Option<usize>) -> Option<(usize, Vec<JobId>)> {
         if !self.may_preempt() {
             return None;
