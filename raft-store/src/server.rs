@@ -47,7 +47,7 @@ pub(crate) use receive::SnapshotReceiver;
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A link is closed after this long without a request. Callers stop reusing a link sooner
-/// ([`crate::connection::MAX_IDLE_REUSE`]), so that no request races with the close.
+/// (`MAX_IDLE_REUSE` in connection.rs), so that no request races with the close.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Server {
