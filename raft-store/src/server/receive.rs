@@ -21,7 +21,7 @@ struct PartialSnapshot {
     meta: SnapshotMetaOf<TypeConfig>,
     /// The announced size of the whole file.
     bytes: u64,
-    file: TemporarySnapshot,
+    temporary: TemporarySnapshot,
     /// How many bytes have been written to the file.
     received: u64,
 }
@@ -54,16 +54,19 @@ impl SnapshotReceiver {
         // deletes it.
         let mut partial = match self.replace_partial(None).filter(is_same) {
             Some(partial) => partial,
-            None => {
-                PartialSnapshot { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, received: 0 }
-            }
+            None => PartialSnapshot {
+                meta: meta.clone(),
+                bytes,
+                temporary: self.snapshots.temporary()?,
+                received: 0,
+            },
         };
         if partial.received > 0 {
             tracing::info!(got = partial.received, bytes, "resuming an interrupted snapshot transfer");
         }
 
         match self.fill(&mut partial, link).await {
-            Ok(()) => Ok(partial.file),
+            Ok(()) => Ok(partial.temporary),
             Err(error) => {
                 self.replace_partial(Some(partial));
                 Err(error)
@@ -82,11 +85,14 @@ impl SnapshotReceiver {
 
             let offset = partial.received;
             let length = chunk.len() as u64;
-            if length == 0 || length > partial.bytes - offset {
+            if length == 0 {
+                return Err(io::Error::other("a chunk of the snapshot is empty"));
+            }
+            if length > partial.bytes - offset {
                 return Err(io::Error::other("the snapshot is longer than announced"));
             }
 
-            let file = Arc::clone(&partial.file.file);
+            let file = Arc::clone(&partial.temporary.file);
             blocking(&**self.snapshots.disk(), move || file.write_all_at(&chunk, offset)).await?;
             partial.received += length;
         }
