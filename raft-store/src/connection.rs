@@ -124,9 +124,11 @@ pub(crate) struct Connection {
     /// The id of the node to connect to. None accepts any node at the address.
     target: Option<u64>,
     address: NodeAddress,
-    link: Option<IdleLink>,
-    pending: PendingExchange,
-    frame: Frame,
+    /// The link of the last successful call, kept for the next call.
+    idle_link: Option<IdleLink>,
+    pending_exchange: PendingExchange,
+    /// Holds the encoded request, and then its response. It is reused to avoid allocations.
+    frame_buffer: Frame,
 }
 
 /// An open link with no request in progress.
@@ -150,9 +152,12 @@ impl IdleLink {
     }
 }
 
-/// An in-progress connect or request that outlives the call that started it. A vote or a heartbeat is
-/// abandoned after one interval, but on a slow network or a busy machine the exchange can take several. If
-/// each call started over with a new link, no heartbeat would ever succeed.
+/// Holds an unfinished *exchange*, if there is one, so that the next call can finish it. An exchange opens a
+/// link, or sends one request and reads the response.
+///
+/// A call with a vote or a heartbeat is abandoned after a short timeout. On a slow network or a busy machine,
+/// the exchange can take several times as long. If each call started over with a new link, no heartbeat would
+/// ever succeed.
 ///
 /// The mutex is never locked. It only makes this type `Sync`.
 #[derive(Default)]
@@ -186,7 +191,7 @@ impl PendingExchange {
 
 impl fmt::Debug for PendingExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Unfinished")
+        f.debug_struct("PendingExchange").finish_non_exhaustive()
     }
 }
 
@@ -221,17 +226,17 @@ impl Connection {
             connector,
             target,
             address,
-            link: None,
-            pending: PendingExchange::default(),
-            frame: Frame::default(),
+            idle_link: None,
+            pending_exchange: PendingExchange::default(),
+            frame_buffer: Frame::default(),
         }
     }
 
-    /// Returns the cached link or opens a new one. The caller owns the link, so a cancelled call drops it
-    /// instead of leaving a half-read response in the cache.
+    /// Finishes a pending exchange, then returns the link that is left over or opens a new one. The caller
+    /// owns the link, so a cancelled call drops it. No later call can find a half-read response on it.
     async fn take_link(&mut self) -> io::Result<Channel> {
-        let cached = self.pending.resume().await.or_else(|| self.link.take());
-        if let Some(link) = cached.and_then(IdleLink::into_reusable) {
+        let left_over = self.pending_exchange.resume().await.or_else(|| self.idle_link.take());
+        if let Some(link) = left_over.and_then(IdleLink::into_reusable) {
             return Ok(link);
         }
 
@@ -243,38 +248,46 @@ impl Connection {
             let target = target.map(|id| (id, address.name.as_str()));
             connector.open(&address.cluster_addr, target).await
         };
-        Ok(self.pending.run(open).await?.link)
+        Ok(self.pending_exchange.run(open).await?.link)
     }
 
-    /// Sends one request and waits at most `limit` for the response.
+    /// Sends one request and waits at most `limit` for the response. The timer starts once there is a link.
     pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
-        self.frame.put(request).map_err(CallError::NotSent)?;
+        self.frame_buffer.put(request).map_err(CallError::NotSent)?;
         self.exchange_frame(limit).await
     }
 
     /// Like [`Self::call`], but keeps the link open after a timeout. The next call first waits for the late
-    /// response and discards it. That wait is limited by the connect timeout or `limit`, whichever is longer.
+    /// response and discards it.
+    ///
+    /// Two timers start when this call begins to send. After `call_limit`, the call gives up. After
+    /// `exchange_limit`, which is at least as long, the next call stops waiting and opens a new link.
     pub(crate) async fn call_and_keep_link(
         &mut self,
         request: &Request,
-        limit: Duration,
+        call_limit: Duration,
     ) -> io::Result<Response> {
+        let exchange_limit = self.connector.connect_timeout.max(call_limit);
+
+        // The exchange may outlive this call, so it needs a buffer of its own.
         let mut frame = Frame::default();
         frame.put(request)?;
         let mut link = self.take_link().await?;
 
-        let (respond, response) = oneshot::channel();
+        // A `PendingExchange` returns only the link, so the response comes back through a channel.
+        let (response_sender, response_receiver) = oneshot::channel();
         let exchange = async move {
             frame.send(&mut link.stream).await?;
-            // The receiver is gone if the call was abandoned.
-            let _ = respond.send(frame.receive(&mut link.stream).await?);
+            let response: Response = frame.receive(&mut link.stream).await?;
+            // If the call was abandoned, the receiver is gone and the response is discarded.
+            let _ = response_sender.send(response);
             Ok(link)
         };
 
-        // The exchange has the longer timeout, so that it can go on after this call has given up.
-        let exchange = with_timeout(self.connector.connect_timeout.max(limit), exchange);
-        self.link = Some(with_timeout(limit, self.pending.run(exchange)).await?);
-        response.await.map_err(io::Error::other)
+        let resumable = self.pending_exchange.run(with_timeout(exchange_limit, exchange));
+        let idle_link = with_timeout(call_limit, resumable).await?;
+        self.idle_link = Some(idle_link);
+        response_receiver.await.map_err(io::Error::other)
     }
 
     /// Sends log entries with a timeout that grows with their size. Openraft's own timeout is one heartbeat
@@ -284,23 +297,23 @@ impl Connection {
         request: &Request,
         interval: Duration,
     ) -> io::Result<Response> {
-        let bytes = self.frame.put(request)? as u64;
+        let bytes = self.frame_buffer.put(request)? as u64;
         let transfer_time = Duration::from_micros(bytes * 1_000_000 / MIN_NETWORK_BYTES_PER_SECOND);
         let limit = interval.max(MIN_APPEND_TIMEOUT) + transfer_time;
         self.exchange_frame(limit).await.map_err(CallError::into_io)
     }
 
-    /// Sends the request that is already encoded in `self.frame`, and waits for the response.
+    /// Sends the request that is already encoded in `self.frame_buffer`, and waits for the response.
     async fn exchange_frame(&mut self, limit: Duration) -> Result<Response, CallError> {
         let mut link = self.take_link().await.map_err(CallError::NotSent)?;
 
         let exchange = async {
-            self.frame.send(&mut link.stream).await?;
-            self.frame.receive::<Response>(&mut link.stream).await
+            self.frame_buffer.send(&mut link.stream).await?;
+            self.frame_buffer.receive::<Response>(&mut link.stream).await
         };
         let response = with_timeout(limit, exchange).await.map_err(CallError::NoAnswer)?;
 
-        self.link = Some(IdleLink { link, last_used: Instant::now() });
+        self.idle_link = Some(IdleLink { link, last_used: Instant::now() });
         Ok(response)
     }
 
@@ -333,8 +346,8 @@ impl Connection {
         }
 
         // Allow extra time, because the member verifies and installs the snapshot before it answers.
-        let limit = limit + Duration::from_secs(bytes / MIN_INSTALL_BYTES_PER_SECOND);
-        with_timeout(limit, wire::receive(&mut link.stream)).await
+        let install_time = Duration::from_secs(bytes / MIN_INSTALL_BYTES_PER_SECOND);
+        with_timeout(limit + install_time, wire::receive(&mut link.stream)).await
     }
 }
 

@@ -68,6 +68,7 @@ pub(crate) struct PendingProposal {
     request: PendingCommand,
     /// The command's encoded size in bytes, cached for splitting batches.
     size: u64,
+    /// When retries stop. This is [`REPLY_MARGIN`] before the caller's own timeout.
     deadline: Instant,
     answer: oneshot::Sender<Result<Committed, ProposeError>>,
 }
@@ -102,17 +103,17 @@ impl Proposals {
 
         let (answer, committed) = oneshot::channel();
         let since = Instant::now();
-        let deadline = since + self.timeout;
+        let caller_deadline = since + self.timeout;
         let request = PendingCommand { command: Arc::new(command), bearer };
-        let pending = PendingProposal { request, size, deadline: deadline - REPLY_MARGIN, answer };
+        let pending = PendingProposal { request, size, deadline: caller_deadline - REPLY_MARGIN, answer };
 
         // If the queue stays full until the deadline, the command has certainly not reached the log.
-        tokio::time::timeout_at(deadline, self.pending.send(pending))
+        tokio::time::timeout_at(caller_deadline, self.pending.send(pending))
             .await
             .map_err(|_| ProposeError::Unavailable)?
             .map_err(|_| ProposeError::Stopped)?;
 
-        let result = match tokio::time::timeout_at(deadline, committed).await {
+        let result = match tokio::time::timeout_at(caller_deadline, committed).await {
             Ok(Ok(result)) => result,
             // The command may be in flight, so its outcome is unknown.
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
@@ -297,14 +298,14 @@ impl Proposer {
 
         loop {
             let must_wait = !in_flight.is_empty() && batch.len() < LARGE_BATCH;
-            let capacity = MAX_BATCH - batch.len();
-            let due = async {
+            let room_in_batch = MAX_BATCH - batch.len();
+            let batch_is_due = async {
                 if must_wait {
                     tokio::time::sleep_until(last_sent + MIN_BATCH_INTERVAL).await;
                 }
             };
 
-            // Only the branch `due` goes on to send the batch. The others end the loop or begin it again.
+            // Only the branch `batch_is_due` goes on to send the batch. The others return or continue.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
@@ -313,8 +314,8 @@ impl Proposer {
                     idle_connections.extend(done.ok().flatten());
                     continue;
                 }
-                () = due, if !batch.is_empty() && in_flight.len() < MAX_IN_FLIGHT => {}
-                taken = pending.recv_many(&mut batch, capacity), if capacity > 0 => {
+                () = batch_is_due, if !batch.is_empty() && in_flight.len() < MAX_IN_FLIGHT => {}
+                taken = pending.recv_many(&mut batch, room_in_batch), if room_in_batch > 0 => {
                     if taken == 0 {
                         return;
                     }
@@ -332,7 +333,7 @@ impl Proposer {
                     leadership: self.leadership.clone(),
                     space: self.space.clone(),
                     connection: idle_connections.pop(),
-                    timeout: self.forward_timeout,
+                    forward_timeout: self.forward_timeout,
                 };
                 in_flight.spawn(sender.deliver(self.raft.clone(), part));
             }
@@ -369,7 +370,7 @@ struct BatchSender {
     space: watch::Receiver<Space>,
     leadership: watch::Receiver<Leadership>,
     connection: Option<LeaderConnection>,
-    timeout: Duration,
+    forward_timeout: Duration,
 }
 
 impl BatchSender {
@@ -430,7 +431,7 @@ impl BatchSender {
             Request::Propose(groups.into_iter().flat_map(|(_, commands)| commands).collect())
         };
 
-        match connection.call(&request, self.timeout).await {
+        match connection.call(&request, self.forward_timeout).await {
             Ok(Response::ProposalResult(answers)) if answers.len() == count => {
                 self.connection = Some(LeaderConnection { leader, connection });
                 answers

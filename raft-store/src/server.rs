@@ -117,8 +117,8 @@ impl Server {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
         }
 
-        // A boot id tells a node's processes apart. Send this node's only to a caller that has sent its own,
-        // because any other may be of a release that cannot decode one.
+        // A boot id tells a node's processes apart. A caller that has sent no boot id may run a release that
+        // cannot decode one, so it gets none back.
         let own_boot = self.members.connector.boot.filter(|_| hello.boot.is_some());
         let process = own_boot.map(|boot| (self.me.node, boot)).into();
         wire::send(&mut link.stream, &Welcome { refused, process }).await?;
@@ -136,7 +136,7 @@ impl Server {
             // count against the link limit forever.
             let next = tokio::time::timeout(IDLE_TIMEOUT, frame.receive(&mut link.stream)).await;
             let request = match next {
-                Err(_) => return Ok(()),
+                Err(_timed_out) => return Ok(()),
                 Ok(Ok(request)) => request,
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Ok(Err(error)) => return Err(error),
@@ -240,8 +240,10 @@ impl Server {
         // good.
         let disk = &**self.snapshots.disk();
         let mut file = SnapshotFile::open(disk, &received.path)?;
+        // The outer `Ok` keeps a failed check from ending the link. The file is passed back because it now
+        // caches its decoded content.
         let check = move || Ok(file.content().map(|content| (file, content)));
-        let file = match blocking(disk, check).await? {
+        let checked_file = match blocking(disk, check).await? {
             Ok((file, content)) if content.meta == meta => file,
             Ok((_, content)) => {
                 let found = &content.meta;
@@ -250,17 +252,17 @@ impl Server {
             Err(error) => return Ok(failed(error)),
         };
 
-        let snapshot = Snapshot { meta, snapshot: file };
+        let snapshot = Snapshot { meta, snapshot: checked_file };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         Ok(installed.map_or_else(failed, Response::Snapshot))
     }
 
-    /// Completes the vote request of a candidate to which a leader hands over. Openraft needs that leader's
-    /// vote in the request, but the wire format leaves it out. So this node fills in its own current vote,
-    /// which is for that leader if this node has followed it.
+    /// Completes a vote request that is part of a hand-over. Openraft needs the old leader's vote in the
+    /// request, but the wire format leaves it out. A follower of the old leader has the same vote, so this
+    /// node fills in its own.
     ///
-    /// That leader's term is the one just before the candidate's. If this node is in any other term, the
-    /// request becomes an ordinary one, so that a hand-over that arrives late cannot unseat a later leader.
+    /// The old leader's term is one less than the candidate's. If this node is not in the old leader's term,
+    /// the request becomes an ordinary vote request. So a late hand-over cannot unseat a newer leader.
     fn name_previous_leader(&self, request: VoteRequest<TypeConfig>) -> VoteRequest<TypeConfig> {
         let own_vote = self.raft.metrics().borrow_watched().vote;
         let is_hand_over = request.leadership_transfer_from.is_some();
@@ -272,10 +274,12 @@ impl Server {
 
     /// Replies with this node's current vote and last log id, without granting the vote.
     async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
-        // Check the quarantine before reading the log id. If the quarantine ended in between, an incomplete
-        // log would be reported as complete. Only a status query, which another node in quarantine sends, is
-        // told of the quarantine: a real candidate expects an ordinary vote response.
-        let reports_quarantine = self.quarantine.is_on() && quarantine::is_status_query(request);
+        // Check the quarantine before reading the log id. In the opposite order, the quarantine could end in
+        // between, and an incomplete log would be reported as complete.
+        let is_in_quarantine = self.quarantine.is_on();
+        // A status query comes from another node in quarantine. Any other request comes from a real
+        // candidate, which expects an ordinary vote response.
+        let reports_quarantine = is_in_quarantine && quarantine::is_status_query(request);
 
         // This pre-vote changes nothing. It only makes Raft tell its vote and last log id.
         match self.raft.pre_vote(quarantine::status_query()).await {

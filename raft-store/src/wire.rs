@@ -78,7 +78,8 @@ pub enum Request {
     Probe,
     /// A membership request without a user's token.
     Members(MembersRequest),
-    /// Asks for the leader and for the index that this node has applied.
+    /// Asks for the receiver's [`RaftStatus`]. Despite its name, this is unrelated to
+    /// [`MembersRequest::Standing`].
     Standing,
     /// Forwards commands to the leader, grouped by the user token that authorises them.
     ProposeFor(Vec<CommandGroup>),
@@ -147,7 +148,9 @@ pub enum ProposalResult {
         index: LogIndex,
         reply: Reply,
     },
-    /// Certainly not in the log: the receiver is not the leader, so the sender may retry.
+    /// Certainly not in the log, so the sender may retry. Usually the receiver is not the leader. This result
+    /// also stands for a leader that is unreachable or not ready, and for `Denied` in reply to
+    /// [`Request::Propose`].
     NotLeader,
     /// May or may not be committed.
     Unknown,

@@ -40,10 +40,9 @@ pub(super) struct SentAppend {
     vote: VoteOf<TypeConfig>,
     /// The request's last entry, or its previous one if it has none.
     pub(super) last: Option<LogIdOf<TypeConfig>>,
-    /// The member's last acknowledged entry, if that is the request's previous entry or a later one. The
-    /// member must then have the previous entry. If it answers with a conflict, which says that it does not,
-    /// it has lost data.
-    promised: Option<LogIdOf<TypeConfig>>,
+    /// The member's last acknowledged entry. It is set only if it proves that the member has the request's
+    /// previous entry. A conflict says that the member lacks the previous entry, and so reveals a loss.
+    acknowledged: Option<LogIdOf<TypeConfig>>,
 }
 
 impl AcknowledgedEntry {
@@ -57,7 +56,7 @@ impl AcknowledgedEntry {
         let covering = known.filter(|ack| ack.vote == request.vote && request.prev_log_id <= Some(ack.entry));
 
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        SentAppend { vote: request.vote, last, promised: covering.map(|ack| ack.entry) }
+        SentAppend { vote: request.vote, last, acknowledged: covering.map(|ack| ack.entry) }
     }
 
     /// Records a new acknowledgement, or reports a loss if the member denies an earlier one.
@@ -72,13 +71,13 @@ impl AcknowledgedEntry {
                 }
             }
             AppendAnswer::Conflict => {
-                let Some(promised) = sent.promised else { return };
+                let Some(entry) = sent.acknowledged else { return };
                 // Clear the acknowledgement, so that concurrent requests report the same loss only once.
                 if known.take().is_some() {
                     self.losses.fetch_add(1, Ordering::Relaxed);
                     tracing::error!(
                         node = %self.member,
-                        acknowledged = promised.index,
+                        acknowledged = entry.index,
                         "a member has lost entries that it had acknowledged; sending them again. Check its disk"
                     );
                 }

@@ -3,7 +3,8 @@
 //!
 //! Raft RPCs are for members only, because appending to the log gives full control of the cluster.
 //!
-//! The *founders* are the nodes with which this node may form a new cluster.
+//! The *founders* are the nodes with which this node may form a new cluster. In this file, `from` is the node
+//! id that the caller claims, and `peer` is the name in its certificate.
 
 use std::sync::Arc;
 
@@ -83,12 +84,12 @@ impl Server {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));
         }
 
-        // A node without a log accepts only its fellow founders, or the cluster that admitted it. If any
-        // other cluster calls it as a member, that cluster knows this node's id, so this node once had a log
-        // and lost it.
+        // A node without a log expects calls only from its fellow founders, or from the cluster that admitted
+        // it. If an unexpected member of a cluster knows this node's id, this node once had a log and lost
+        // it.
         let is_new = {
-            // Release the metrics lock before taking it again, or a waiting Raft writer could cause a
-            // deadlock.
+            // This block releases the metrics lock before the checks below take it again. Otherwise a
+            // waiting Raft writer could cause a deadlock.
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.last_log_index.is_none() && metrics.current_term == 0
@@ -129,8 +130,8 @@ impl Server {
         removed && !self.raft.metrics().borrow_watched().membership_config.nodes().any(|(id, _)| *id == node)
     }
 
-    /// Whether this node knows the caller as a member. A node that knows no members yet accepts the callers
-    /// it waits for.
+    /// Whether this node knows the caller as a member. Until this node finds itself among the members,
+    /// [`Self::expects_caller`] is enough.
     fn is_known_member(&self, from: u64, peer: &str) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
