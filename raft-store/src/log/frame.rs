@@ -162,15 +162,15 @@ fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
 /// data after an invalid frame. `bytes` begins at `offset` in the file that starts at log position `start`.
 pub fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
     let mut highest = 0;
-    let mut at = 0;
-    while let Some(distance) = bytes.get(at..).and_then(find_magic) {
-        at += distance;
-        match scan(&bytes[at..], start, offset + at as u64) {
+    let mut searched = 0;
+    while let Some(distance) = bytes.get(searched..).and_then(find_magic) {
+        searched += distance;
+        match scan(&bytes[searched..], start, offset + searched as u64) {
             FrameScan::Frame { synced, body } => {
                 highest = highest.max(synced);
-                at += OVERHEAD_BYTES + body.len();
+                searched += OVERHEAD_BYTES + body.len();
             }
-            _ => at += 1,
+            _ => searched += 1,
         }
     }
     highest

@@ -28,11 +28,10 @@ use crate::disk::{DiskFile, SharedDisk, is_out_of_space};
 use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
 
-/// The size of a segment, divided by this, is the space that entries must leave free for votes and purges.
+/// The vote reserve is the size of a segment divided by this.
 const VOTE_RESERVE_DIVISOR: u64 = 16;
-/// The size of a segment, divided by this, is the least allocated space with which a node on a full disk
-/// still accepts entries. The node stops this early because entries that it has accepted but not yet written
-/// need the rest.
+/// On a full disk, a node refuses new entries once its unused allocated space falls below the size of a
+/// segment divided by this. The remaining space is for entries that are accepted but not yet written.
 const MIN_RESERVE_DIVISOR: u64 = 4;
 /// A larger append buffer is freed after use, so that one big batch does not pin memory.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
@@ -272,8 +271,8 @@ impl Journal {
         }
     }
 
-    /// Moves entries to the log, usually with a single write. After an error, `entries` has those that are
-    /// left.
+    /// Moves entries to the log, usually with a single write. After an error, `entries` holds the entries
+    /// that were not appended.
     pub(super) fn append(&mut self, entries: &mut VecDeque<EntryOf<TypeConfig>>) -> io::Result<()> {
         self.check_writable()?;
         self.check_order(entries)?;
@@ -534,8 +533,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// Creates a segment when there is no spare. Allocates space for its first record. If it follows another
-    /// segment, it also gets that one's reserve for votes.
+    /// Creates a segment when there is no spare, and allocates space for its first record. Every segment but
+    /// the journal's first also gets a vote reserve, because the previous segment's can no longer be used.
     fn create_segment(&self, path: &Path, first_record_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.create(path)?;
 

@@ -1,7 +1,11 @@
-//! The `mark` file records how far the log was synced, and the mark file's own *identity*: a number, such as
-//! its creation time, that differs in a copy of the file. So the mark reveals a log that has lost its end or
-//! was replaced by an older copy, which the log's files alone cannot show. Such a finding is a *doubt*. See
-//! docs/adr/0032.
+//! The `mark` file reveals two faults that the log's own files cannot show. See docs/adr/0032.
+//!
+//! - The log has lost its end. To detect this, the mark records the *position* up to which the log was
+//!   synced. A position is a byte offset across all of the log's files.
+//! - The log was replaced by an older copy. To detect this, the mark records its own file's *identity*: a
+//!   number, such as the creation time, that differs in a copy of the file.
+//!
+//! Either finding is a *doubt*: the log may lack something that this node has acknowledged.
 //!
 //! The mark is overwritten after each log sync, but is not synced itself. After a power failure it may lag
 //! behind the log, but it is never ahead of an intact log.
@@ -74,17 +78,17 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Returns why the recovered log may be incomplete, or None if it matches this mark. `identity` is that
-    /// of the mark file now, `end` is the log's last position, and `found` is its summary.
-    fn compare(&self, identity: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
+    /// Returns why the recovered log may be incomplete. A doubt from an earlier start still counts. `log_end`
+    /// is the position at which the recovered log ends, and `found` is the log's summary.
+    fn compare(&self, current_identity: u64, log_end: u64, found: &LogSummary) -> Option<LogDoubt> {
         // Only votes and entries are acknowledged, so losing a commit or purge record is harmless.
         let differs = found.vote != self.summary.vote || found.last != self.summary.last;
-        if end < self.synced && differs {
+        if log_end < self.synced && differs {
             let had_earlier = self.doubt.and_then(LogDoubt::last_known_entry);
             return Some(LogDoubt::Shortened { had: self.summary.last.max(had_earlier) });
         }
 
-        let is_copy = identity != self.file;
+        let is_copy = current_identity != self.file;
         self.doubt.or(is_copy.then_some(LogDoubt::Copied))
     }
 }
@@ -122,7 +126,7 @@ pub(crate) fn mark_as_copy(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 /// The open mark file, and the content that the next log sync writes to it.
 #[derive(Debug, Clone)]
 pub(super) struct MarkFile {
-    file: Arc<dyn DiskFile>,
+    handle: Arc<dyn DiskFile>,
     mark: Mark,
 }
 
@@ -137,9 +141,9 @@ impl MarkFile {
         summary: &LogSummary,
         doubt: Option<LogDoubt>,
     ) -> io::Result<Self> {
-        let fill = |file: &Arc<dyn DiskFile>| {
-            let mark = Mark { file: file.identity()?, synced, summary: summary.clone(), doubt };
-            let filled = Self { file: Arc::clone(file), mark };
+        let fill = |handle: &Arc<dyn DiskFile>| {
+            let mark = Mark { file: handle.identity()?, synced, summary: summary.clone(), doubt };
+            let filled = Self { handle: Arc::clone(handle), mark };
             filled.write().map(|()| filled)
         };
 
@@ -149,7 +153,7 @@ impl MarkFile {
             Err(full) if is_out_of_space(&full) => {
                 let existing = disk.open(&path).map_err(|_| full)?;
                 let filled = fill(&existing)?;
-                filled.file.sync()?;
+                filled.handle.sync()?;
                 Ok(filled)
             }
             replaced => replaced,
@@ -167,7 +171,7 @@ impl MarkFile {
     /// Returns an updated mark, to be written once the log is synced up to `synced`.
     pub(super) fn updated(&self, synced: u64, summary: &LogSummary) -> Self {
         let mark = Mark { synced, summary: summary.clone(), ..self.mark };
-        Self { file: Arc::clone(&self.file), mark }
+        Self { handle: Arc::clone(&self.handle), mark }
     }
 
     /// Overwrites the mark file in place, without syncing it. Blocking.
@@ -175,11 +179,11 @@ impl MarkFile {
         let mut bytes = Vec::with_capacity(MARK_BYTES);
         frame::put(&mut bytes, 0, 0, |out| codec::encode_into(&self.mark, out))?;
         bytes.resize(MARK_BYTES, 0);
-        self.file.write_all_at(&bytes, 0)
+        self.handle.write_all_at(&bytes, 0)
     }
 
     /// Makes the last written mark durable. Blocking.
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.file.sync()
+        self.handle.sync()
     }
 }

@@ -2,8 +2,8 @@
 //! synced.
 //!
 //! Entries and votes share one journal, so all writes that arrive during a sync share the next sync. A write
-//! or sync error is passed to openraft, which then stops. Failed syncs are never retried. A change that
-//! finds no disk space is no such error: it waits. See docs/adr/0008.
+//! or sync error is passed to openraft, which then stops. Failed syncs are never retried. A full disk does
+//! not stop openraft: the write waits for space instead. See docs/adr/0008.
 //!
 //! - `journal` appends to the files. It uses `index`, `cache` and `spare`.
 //! - `record` is what is written, and `frame` is how it is checksummed.
@@ -69,7 +69,7 @@ const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 #[derive(Debug, Clone)]
 pub struct LogStore {
     shared: Arc<Mutex<LogInner>>,
-    open: OpenGuard,
+    open_guard: OpenGuard,
     /// Changes wait for disk space until this fires. Without it they fail at once.
     shutdown: Option<CancellationToken>,
 }
@@ -115,7 +115,8 @@ impl LogStore {
             tasks: TaskBoard::default(),
         };
 
-        let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0, shutdown: None };
+        let store =
+            Self { shared: Arc::new(Mutex::new(shared)), open_guard: watch::channel(()).0, shutdown: None };
         store.prepare_spare(&mut store.shared.lock());
         Ok(store)
     }
@@ -143,7 +144,7 @@ impl LogStore {
     /// may the log be reopened. Openraft's shutdown does not wait for all tasks that use the log.
     #[must_use]
     pub fn watch_open(&self) -> watch::Receiver<()> {
-        self.open.subscribe()
+        self.open_guard.subscribe()
     }
 
     /// Returns why the log may lack acknowledged entries or a vote. None if the log is believed complete.
@@ -154,10 +155,8 @@ impl LogStore {
 
     /// Syncs the log, and records durably that it is complete.
     pub(crate) async fn clear_doubt(&self) -> io::Result<()> {
-        let (mark, disk) = {
-            let mut shared = self.shared.lock();
-            (shared.journal.clear_doubt(), Arc::clone(&shared.disk))
-        };
+        let mark = self.shared.lock().journal.clear_doubt();
+        let disk = Arc::clone(&self.shared.lock().disk);
 
         // An empty change still causes a sync of the log, which rewrites the mark.
         self.write_and_sync(|_| Ok(())).await?;

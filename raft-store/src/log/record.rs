@@ -11,7 +11,7 @@ use crate::types::TypeConfig;
 /// What error messages call a record.
 const RECORD_DESCRIPTION: &str = "a record of the log";
 
-/// The vote, the commit index and the log's first and last entry ids.
+/// The vote, the commit index, and the ids of the last purged entry and the last entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
     #[serde(with = "encoding")]

@@ -46,8 +46,8 @@ impl From<RecoveryError> for io::Error {
 
 /// The place where replay stopped because it found no valid frame.
 struct BadFrame {
-    /// The file's place in the list of segments.
-    segment: usize,
+    segment_index: usize,
+    /// The byte offset within the segment's file.
     offset: u64,
     why: String,
     /// True if the corruption cannot be explained by an interrupted write.
@@ -85,12 +85,12 @@ fn replay_all(
     segments: &[Segment],
     dir: &Path,
 ) -> io::Result<Option<BadFrame>> {
-    for (number, segment) in segments.iter().enumerate() {
+    for (segment_index, segment) in segments.iter().enumerate() {
         let bytes = read_all(segment)?;
-        let (offset, stopped_at) = replay_segment(recovered, segment, &bytes, number == 0);
+        let (offset, stopped_at) = replay_segment(recovered, segment, &bytes, segment_index == 0);
 
         let ends_cleanly = stopped_at == FrameScan::Nothing
-            && match segments.get(number + 1) {
+            && match segments.get(segment_index + 1) {
                 Some(next) => next.start == segment.start + offset,
                 // The last file has at least its summary record, and only unused space after its records.
                 None => offset > 0 && is_zeros(&bytes[offset as usize..]),
@@ -99,7 +99,7 @@ fn replay_all(
             continue;
         }
 
-        let torn = |why: &str| BadFrame { segment: number, offset, why: why.to_owned(), is_damage: false };
+        let torn = |why: &str| BadFrame { segment_index, offset, why: why.to_owned(), is_damage: false };
         let damaged = |why: &str| BadFrame { is_damage: true, ..torn(why) };
         let bad = match stopped_at {
             FrameScan::NewerFormat => return Err(newer_format_error(dir, segment, offset)),
@@ -177,17 +177,17 @@ fn apply_record(
     contents: &mut JournalIndex,
     record: Record,
     position: FramePosition,
-    is_first: bool,
+    is_first_record: bool,
 ) -> bool {
     match record {
         // The journal's first record stands for the files that were deleted.
-        Record::LogSummary(summary) if is_first => {
+        Record::LogSummary(summary) if is_first_record => {
             contents.first = summary.last.map_or(0, |last| last.index + 1);
             contents.summary = summary;
         }
         // The summary of each later file must match what the replay has reached.
         Record::LogSummary(summary) => return summary == contents.summary,
-        _ if is_first => return false,
+        _ if is_first_record => return false,
         Record::Entry(entry) if contents.follows(entry.log_id.index) => contents.push(entry.log_id, position),
         Record::Entry(_) => return false,
         Record::Vote(vote) => contents.summary.vote = Some(vote),
@@ -217,11 +217,11 @@ fn describe_mismatch(contents: &JournalIndex, body: &[u8]) -> String {
 
 /// Succeeds if `bad` can be a torn write that was never synced. Otherwise the log is damaged.
 fn check_torn_write(segments: &[Segment], dir: &Path, bad: &BadFrame) -> io::Result<()> {
-    let segment = &segments[bad.segment];
+    let segment = &segments[bad.segment_index];
 
     // Intact frames after the bad one tell how far the log was once synced.
     let mut synced = 0;
-    for later in &segments[bad.segment..] {
+    for later in &segments[bad.segment_index..] {
         let bytes = read_all(later)?;
         let from = if later.start == segment.start { bad.offset } else { 0 };
         synced = synced.max(frame::highest_synced(&bytes[from as usize..], later.start, from));
@@ -229,7 +229,7 @@ fn check_torn_write(segments: &[Segment], dir: &Path, bad: &BadFrame) -> io::Res
 
     let was_synced = synced > segment.start + bad.offset;
     // Older files are deleted only after the next file's first frame is synced, so that frame cannot be torn.
-    let follows_deleted_file = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
+    let follows_deleted_file = bad.segment_index == 0 && bad.offset == 0 && segment.start > 0;
     if bad.is_damage || follows_deleted_file || was_synced {
         let file = base_name(&segment.path);
         let dir = dir.display().to_string();
@@ -247,14 +247,14 @@ fn truncate_torn_end(
     recovered: &mut RecoveredJournal,
 ) -> io::Result<()> {
     // Remove a file without a valid frame as well, because each file must begin with a summary record.
-    let kept = if bad.offset == 0 { bad.segment } else { bad.segment + 1 };
+    let kept = if bad.offset == 0 { bad.segment_index } else { bad.segment_index + 1 };
     for segment in segments[kept..].iter().rev() {
         disk.remove(&segment.path)?;
         disk.sync_dir(dir)?;
     }
 
     if bad.offset > 0 {
-        let segment = &segments[bad.segment];
+        let segment = &segments[bad.segment_index];
         let length = segment.file.size()?;
         tracing::info!(
             file = %segment.path.display(),

@@ -29,11 +29,11 @@ impl Spare {
         Ok(Self { file, bytes })
     }
 
-    /// Takes over the spare of an earlier process, instead of deleting it and creating a new one. On a full
-    /// disk, another program could take the space in between.
+    /// Takes over the spare of an earlier process. Deleting it and creating a new one would be unsafe on a
+    /// full disk, because another program could take the space in between.
     ///
-    /// Removes a spare that is incomplete. Also removes one that has records, which happens if a crash has
-    /// undone its rename.
+    /// Removes the file and returns None if its size is unusable or it holds records. A spare holds records
+    /// if it had become a segment, and a crash has undone the rename.
     pub(super) fn recover(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Option<Self>> {
         let path = dir.join(SPARE_FILE);
         let file = match disk.open(&path) {
@@ -42,10 +42,10 @@ impl Spare {
         };
 
         // Allocate again, because a spare that was copied from another disk may have holes.
-        let is_allocated = file.reserve(0..bytes).is_ok();
+        let has_full_space = file.reserve(0..bytes).is_ok();
         let size = file.size()?;
         // A spare of another size is still better than none, if there is no space for a full one.
-        let has_usable_size = size > 0 && (size == bytes || !is_allocated);
+        let has_usable_size = size > 0 && (size == bytes || !has_full_space);
         if has_usable_size && is_blank(&*file, size)? {
             return Ok(Some(Self { file, bytes: size }));
         }
