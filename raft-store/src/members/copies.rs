@@ -59,7 +59,7 @@ pub(crate) struct Processes {
     /// Whether this process is the first of its node (`Ok`) or a copy. None until the others have been asked.
     own: watch::Sender<Option<Result<(), CopyNotice>>>,
     /// For each member, the process that has passed the check. Its further links are not checked again.
-    admitted: Mutex<BTreeMap<u64, BootId>>,
+    checked_boots: Mutex<BTreeMap<u64, BootId>>,
     /// For each node, when a copy of it was last refused, and the address from which that copy called.
     refused: Mutex<BTreeMap<NodeId, (Instant, String)>>,
 }
@@ -93,7 +93,7 @@ impl Members {
             return Ok(());
         }
 
-        let checked_boot = self.processes.admitted.lock().get(&hello.from).copied();
+        let checked_boot = self.processes.checked_boots.lock().get(&hello.from).copied();
         if checked_boot == boot {
             return Ok(());
         }
@@ -105,24 +105,24 @@ impl Members {
     pub(super) async fn check_process(&self, hello: &Hello) -> Result<(), Objection> {
         let Some(boot) = *hello.boot else { return Ok(()) };
 
-        let checked = match self.find_process(hello.from).await {
+        let result = match self.find_process(hello.from).await {
             Some((first_addr, running)) if running != boot => Err(Objection::Copy { first_addr }),
-            // Nobody answers at the known address, but the earlier process may still hold its lease. Without
-            // a leader the lease is ignored: only a leader can end it, and electing one may need the caller's
-            // vote.
+            // Nobody answers at the known address, but the earlier process may still hold its lease. The
+            // lease counts only while there is a leader. Only a leader can end a lease, and electing one may
+            // need the caller's vote.
             None if self.hears_leader() => {
                 self.view.current().state.check_takeover(NodeId(hello.from), boot).map_err(Objection::from)
             }
             _ => Ok(()),
         };
 
-        let mut admitted = self.processes.admitted.lock();
-        if checked.is_ok() {
-            admitted.insert(hello.from, boot);
-        } else if admitted.get(&hello.from) == Some(&boot) {
-            admitted.remove(&hello.from);
+        let mut checked_boots = self.processes.checked_boots.lock();
+        if result.is_ok() {
+            checked_boots.insert(hello.from, boot);
+        } else if checked_boots.get(&hello.from) == Some(&boot) {
+            checked_boots.remove(&hello.from);
         }
-        checked
+        result
     }
 
     /// Returns a member's address, and the process that answers there.
@@ -166,9 +166,11 @@ impl Members {
         }
     }
 
-    /// Tells this process that it is a copy. Before that, marks its log as a copy: the first process goes on
-    /// voting and acknowledging entries under the same id, and this log will lack all that. A node that
-    /// starts from a marked log is in quarantine, where it catches up before it takes full part in elections.
+    /// Marks this process's log as a copy, and then tells the process that it is a copy.
+    ///
+    /// The first process goes on voting and acknowledging entries under the same id, so this log will lack
+    /// votes and entries. A node that starts from a marked log is in quarantine, where it catches up before
+    /// it takes full part in elections.
     pub(super) async fn publish_copy(&self, first_addr: String) {
         let disk = Arc::clone(&self.connector.disk);
         let dir = self.data_dir.join("log");

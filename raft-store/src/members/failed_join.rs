@@ -33,9 +33,10 @@ impl Members {
     }
 }
 
-/// Finds an admitted member that does not vote, is unreachable and never registered. Waits until one day
-/// after its join token expired: the machine may still repeat the join, or may have joined but be unable to
-/// register, for example because Docker is missing.
+/// Finds a dead learner that was admitted but never registered.
+///
+/// A node is spared until one day after its join token has expired. Its machine may still repeat the join. Or
+/// the machine may have joined but be unable to register, for example because Docker is missing.
 pub fn find_absent_joiner(
     observed: &LeaderView,
     rules: &VotingRules,

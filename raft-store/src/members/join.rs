@@ -209,16 +209,16 @@ impl Store {
             let _ = self.membership().signer.set(signer.with_clock(now));
         }
 
-        let store = self.downgrade();
+        let weak_store = self.downgrade();
         let tasks = self.tasks().clone();
         let shutdown = self.shutdown_token();
         self.tasks().spawn(async move {
             while let Some(Some(connection)) = shutdown.run_until_cancelled(connections.recv()).await {
-                let store = store.clone();
+                let weak_store = weak_store.clone();
                 let shutdown = shutdown.clone();
                 let keys = Arc::clone(&keys);
                 tasks.spawn(async move {
-                    let Some(store) = crate::store::upgrade(&store) else { return };
+                    let Some(store) = crate::store::upgrade(&weak_store) else { return };
                     let remote = connection.remote();
                     let reply = shutdown.run_until_cancelled(serve(&store, connection, &keys)).await;
                     if let Some(Err(error)) = reply {
@@ -426,6 +426,7 @@ impl Members {
         for (id, address) in others {
             let mut connection = Connection::new(self.connector.clone(), *id, address.clone());
             let request = Request::Members(MembersRequest::Sign { node, csr_pem: csr_pem.to_owned() });
+            // The other member may itself wait for `APPLY_TIMEOUT` before it signs.
             match connection.call(&request, APPLY_TIMEOUT * 2).await {
                 Ok(Response::Members(MembersReply::Signed { certificate, ca })) => {
                     return Ok((certificate, ca));

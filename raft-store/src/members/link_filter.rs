@@ -21,12 +21,12 @@ impl Store {
     #[must_use]
     pub fn members_only(&self, mut incoming: mpsc::Receiver<Link>) -> mpsc::Receiver<Link> {
         let (accepted, links) = mpsc::channel(incoming.max_capacity());
-        let store = self.downgrade();
+        let weak_store = self.downgrade();
         let shutdown = self.shutdown_token();
 
         self.tasks().spawn(async move {
             // Dropping a guard closes its link.
-            let mut open = Vec::<(PeerName, LinkGuard)>::new();
+            let mut open_links = Vec::<(PeerName, LinkGuard)>::new();
             // Links from unknown peers wait here while this node catches up with the leader. Those that turn
             // out to come from members enter the loop again.
             let mut rechecks = JoinSet::new();
@@ -42,20 +42,20 @@ impl Store {
                     },
                     Some(Ok(Some(link))) = rechecks.join_next() => link,
                     _ = check_interval.tick() => {
-                        let Some(store) = upgrade(&store) else { return };
+                        let Some(store) = upgrade(&weak_store) else { return };
                         let members = store.membership();
-                        open.retain(|(peer, guard)| !guard.is_closed() && members.is_member_name(peer));
+                        open_links.retain(|(peer, guard)| !guard.is_closed() && members.is_member_name(peer));
                         continue;
                     }
                 };
 
-                let Some(store) = upgrade(&store) else { return };
+                let Some(store) = upgrade(&weak_store) else { return };
                 if !store.membership().is_member_name(&link.peer) {
                     rechecks.spawn(recheck_membership(store, link));
                     continue;
                 }
 
-                open.push((link.peer.clone(), link.stream.hold()));
+                open_links.push((link.peer.clone(), link.stream.hold()));
                 // Drop the link if the receiver is gone or its queue is full.
                 drop(accepted.try_send(link));
             }

@@ -24,9 +24,8 @@ pub(crate) async fn run(members: Arc<Members>) {
         members.update_addresses();
 
         // Change nothing while this process may be a copy: a second process of a node that is already
-        // running, for example on a cloned machine. A copy of the only voter elects itself, and would replace
-        // the node's address in the membership with its own. But it needs the old address to reach the
-        // original process, and so to learn that it is a copy.
+        // running, for example on a cloned machine. A copy of the only voter elects itself. It learns that it
+        // is a copy by calling the node's recorded address, so it must not replace that address with its own.
         if !members.processes.counts_as_first() {
             continue;
         }

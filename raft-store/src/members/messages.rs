@@ -22,9 +22,9 @@ pub enum MembersRequest {
         node: NodeId,
         csr_pem: String,
     },
-    /// Confirm that the sender has received [`MembershipStatus::Copy`], and so is a second running process of
-    /// its node. The receiver reports that to operators only now, because the `Standing` request may have
-    /// come late from a process that has ended since.
+    /// Confirm that the sender has received [`MembershipStatus::Copy`]. Only then does the receiver report
+    /// the copy to operators. The `Standing` request alone does not prove that two processes run, because it
+    /// may have come late from a process that has ended since.
     ConfirmCopy,
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn run(members: Arc<Members>) {
 async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
     // Always ask once at startup, to announce this node's address in case it changed.
     let mut must_announce = true;
-    // Where the other members believe each other to be. They are asked for that while this node is cut off.
+    // The members' addresses as the other members know them. Fetched only while this node is cut off.
     let mut addresses_from_others = BTreeSet::new();
     let mut applied = members.view.index();
     let check_interval = members.silent_after();

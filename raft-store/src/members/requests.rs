@@ -138,6 +138,7 @@ impl Members {
             MembersRequest::List => Ok(MembersReply::Members(self.list_with_progress())),
             MembersRequest::Remove(node) => self.remove(node, bearer).await.map(|()| MembersReply::Done),
             MembersRequest::TransferLeader(to) => self.hand_over(to).await.map(MembersReply::Leader),
+            // No caller passes these requests: any member answers them, not only the leader.
             MembersRequest::Standing { .. } | MembersRequest::Sign { .. } | MembersRequest::ConfirmCopy => {
                 Err(MembersError::Unavailable)
             }
@@ -212,7 +213,7 @@ impl Members {
         loop {
             let (observed, _) = self.leader_view()?;
 
-            // Such a member has not answered since the wait began, but still counts as reachable.
+            // An undecided member has not answered since the wait began, but still counts as reachable.
             let is_undecided = |peer: &Peer| {
                 peer.silent_for > began.elapsed() && peer.silent_for <= self.rules.reachable_within
             };

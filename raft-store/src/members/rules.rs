@@ -41,8 +41,9 @@ impl Default for Voting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VotingRules {
     pub max_voters: usize,
-    /// Surplus voters are demoted only down to this number: the highest `max_voters` that any member is
-    /// configured with. So voters are demoted only when all members ask for fewer.
+    /// Surplus voters are demoted only down to this number. Once the cluster has agreed on `max_voters`, this
+    /// is the highest value that any member is configured with. So voters are demoted only when all members
+    /// ask for fewer.
     pub spared_voters: usize,
     pub dead_after: Duration,
     /// A member counts as reachable if the leader heard from it within this time.
@@ -196,7 +197,7 @@ fn demote_removed(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<
         voters_by_silence(observed, voters).into_iter().filter(|(id, _)| observed.removed.contains(id));
 
     leaving.find_map(|(id, _)| {
-        let remaining = voters_without(observed, rules, voters, id);
+        let remaining = voters_after_demoting(observed, rules, voters, id);
         voter_change_if_safe(observed, rules, voters, remaining)
     })
 }
@@ -229,7 +230,7 @@ fn replace_dead(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u6
         .filter(|(_, peer)| peer.silent_for >= rules.dead_after);
 
     dead.find_map(|(id, _)| {
-        let remaining = voters_without(observed, rules, voters, id);
+        let remaining = voters_after_demoting(observed, rules, voters, id);
         let has_replacement = remaining.len() == voters.len();
         if !has_replacement && voters.len() <= MIN_FAULT_TOLERANT_VOTERS {
             return None;
@@ -265,7 +266,7 @@ fn promote(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -
 }
 
 /// Returns the voters without `id`, plus a replacement learner if one is ready and `max_voters` allows it.
-fn voters_without(
+fn voters_after_demoting(
     observed: &LeaderView,
     rules: &VotingRules,
     voters: &BTreeSet<u64>,
@@ -352,7 +353,7 @@ pub fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) ->
         return None;
     }
 
-    let remaining = voters_without(observed, rules, &voters, id);
+    let remaining = voters_after_demoting(observed, rules, &voters, id);
     if remaining.is_empty() {
         return Some("it is the only voter, and a cluster needs at least one".to_owned());
     }

@@ -169,6 +169,7 @@ impl Members {
             return MembershipStatus::Unknown;
         }
 
+        // Whether the caller may give its node a new address.
         let may_move = match self.check_process(hello).await {
             // A boot id tells a node's processes apart. Once the cluster's release makes every member send
             // one, a process without one can only come from an old copy of the disk.

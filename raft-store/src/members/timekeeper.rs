@@ -20,20 +20,20 @@ use crate::types::NodeAddress;
 use crate::wire::{Clocks, Request, Response};
 
 /// The connections to the members whose clocks were read last, kept for the next round.
-type Links = BTreeMap<u64, (NodeAddress, Connection)>;
+type Connections = BTreeMap<u64, (NodeAddress, Connection)>;
 
 /// Sets the clock once per election timeout, and whenever the leader changes. Runs until the store shuts
 /// down.
 pub(crate) async fn run(members: Arc<Members>) {
     let mut leadership = members.leadership.clone();
-    let mut links = Links::new();
+    let mut connections = Connections::new();
 
     loop {
         let current = leadership.borrow_and_update().clone();
         let has_leader = current.leader.is_some();
         let is_set = match current.leader {
-            Some(_) if current.is_me => members.set_time_by_majority(&mut links).await,
-            Some(leader) => members.take_time_of_leader(&mut links, leader).await,
+            Some(_) if current.is_me => members.set_time_by_majority(&mut connections).await,
+            Some(leader) => members.take_time_of_leader(&mut connections, leader).await,
             None => false,
         };
 
@@ -52,8 +52,8 @@ pub(crate) async fn run(members: Arc<Members>) {
 
 impl Members {
     /// Sets the clock to the leader's cluster time. Returns false if the leader gave none.
-    async fn take_time_of_leader(&self, links: &mut Links, leader: (u64, NodeAddress)) -> bool {
-        let readings = self.read_clocks(links, vec![leader], |clocks| clocks.cluster).await;
+    async fn take_time_of_leader(&self, connections: &mut Connections, leader: (u64, NodeAddress)) -> bool {
+        let readings = self.read_clocks(connections, vec![leader], |clocks| clocks.cluster).await;
         let Some(reading) = readings.first() else { return false };
 
         self.clock.set(*reading);
@@ -61,13 +61,13 @@ impl Members {
     }
 
     /// Sets the leader's clock from the voters' machines. Returns false if too few of them have answered.
-    async fn set_time_by_majority(&self, links: &mut Links) -> bool {
+    async fn set_time_by_majority(&self, connections: &mut Connections) -> bool {
         let membership = self.metrics().membership_config;
         let voters = Vec::from_iter(membership.voter_ids());
         // A sole voter does not decide alone: the learners that answer count, too.
         let deciding = membership.nodes().filter(|(id, _)| voters.len() == 1 || voters.contains(id));
         let others = deciding.filter(|(id, _)| **id != self.id()).map(|(id, address)| (*id, address.clone()));
-        let readings = self.read_clocks(links, others.collect(), |clocks| Some(clocks.machine)).await;
+        let readings = self.read_clocks(connections, others.collect(), |clocks| Some(clocks.machine)).await;
         let mut times = vec![self.clock.machine_time()];
         times.extend(readings.into_iter().map(Reading::now));
 
@@ -99,21 +99,21 @@ impl Members {
     /// clocks is read.
     async fn read_clocks(
         &self,
-        links: &mut Links,
+        connections: &mut Connections,
         members: Vec<(u64, NodeAddress)>,
         pick: fn(Clocks) -> Option<Timestamp>,
     ) -> Vec<Reading> {
-        links.retain(|id, (address, _)| {
-            members.iter().any(|(other, current)| other == id && current == address)
+        connections.retain(|id, (address, _)| {
+            members.iter().any(|(member_id, member_address)| member_id == id && member_address == address)
         });
 
         for (id, address) in members {
-            links
+            connections
                 .entry(id)
                 .or_insert_with(|| (address.clone(), Connection::new(self.connector.clone(), id, address)));
         }
 
-        let readings = links.values_mut().map(|(_, connection)| read_clock(connection, pick));
+        let readings = connections.values_mut().map(|(_, connection)| read_clock(connection, pick));
         join_all(readings).await.into_iter().flatten().collect()
     }
 }

@@ -92,6 +92,7 @@ impl Inquiry<'_> {
     async fn find_target(&self) -> RecoveryTarget {
         let me = self.members.connector.from;
         let own_membership = Arc::clone(&self.members.raft.metrics().borrow_watched().membership_config);
+        // The nodes to ask. `voters_known_to` adds the voters that this node's own log does not know.
         let mut nodes: BTreeMap<_, _> =
             own_membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
 
@@ -103,7 +104,8 @@ impl Inquiry<'_> {
 
             // The lost entries may have changed the voters, so use the voter list of the most complete log.
             let most_complete = answers.iter().max_by_key(|(_, answer)| answer.last);
-            let voters = match most_complete.filter(|(_, answer)| answer.last > self.log.last()) {
+            let ahead_of_me = most_complete.filter(|(_, answer)| answer.last > self.log.last());
+            let voters = match ahead_of_me {
                 Some((id, _)) => self.voters_known_to(*id, &mut nodes).await,
                 None => Some(own_membership.voter_ids().collect()),
             };
@@ -112,9 +114,8 @@ impl Inquiry<'_> {
             // asks again.
             if let Some(voters) = voters {
                 let learners = needed_learners(me, &voters, nodes.keys().copied());
-                if let Some(target) = recovery_target(me, &voters, &answers)
-                    && learners.iter().all(|id| answers.contains_key(id))
-                {
+                let learners_answered = learners.iter().all(|id| answers.contains_key(id));
+                if learners_answered && let Some(target) = recovery_target(me, &voters, &answers) {
                     return target;
                 }
 

@@ -59,9 +59,8 @@ impl Quarantine {
         self.0.lock().stage.is_some()
     }
 
-    /// Whether this node may accept entries, snapshots and hand-overs from a leader. A node in quarantine may
-    /// not until it has learned the current term from the others, because it could not recognise a stale
-    /// leader.
+    /// Whether this node may accept entries, snapshots and hand-overs from a leader. A node in quarantine
+    /// must first learn the current term from the others. Until then, it could not recognise a stale leader.
     pub(crate) fn may_accept_leader(&self) -> bool {
         !matches!(self.0.lock().stage, Some((_, Stage::Asking(_))))
     }
