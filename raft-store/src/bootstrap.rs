@@ -62,6 +62,7 @@ pub(crate) async fn run(bootstrap: Bootstrap) {
 
     let mut errors = LastError::default();
 
+    // An error means that Raft has stopped, which also ends the loop.
     while !bootstrap.raft.is_initialized().await.unwrap_or(true) {
         if has_joined_with_token {
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -113,6 +114,7 @@ impl Bootstrap {
                 self.me.expect
             ));
         } else {
+            // This round had no error. If the last error comes back, it is logged again.
             *errors = LastError::default();
         }
 
@@ -253,8 +255,8 @@ impl Bootstrap {
     async fn try_commit(&self, store: &Store) -> io::Result<()> {
         let path = self.data_dir.join(TOKEN_FILE);
         let disk = Arc::clone(&self.disk);
-        let file = path.clone();
-        let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
+        let task_path = path.clone();
+        let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &task_path)).await?;
 
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();

@@ -66,9 +66,9 @@ impl Reading {
 
 /// The cluster's time, as this node knows it.
 ///
-/// The result of the last comparison is counted on with the runtime's steady clock. While the machine's clock
-/// agrees with that count, the machine's time is returned. Otherwise the count is returned, so a jump of the
-/// machine's clock has no effect until the voters confirm it.
+/// This clock estimates the time as the result of the last comparison, plus the time since then on the
+/// runtime's steady clock. It returns the machine's time while that agrees with the estimate, and otherwise
+/// the estimate. So a jump of the machine's clock has no effect until the voters confirm it.
 #[derive(Debug)]
 pub struct ClusterClock {
     machine: SharedClock,
@@ -109,12 +109,12 @@ impl ClusterClock {
     /// Converts a recent time from this machine's clock, read by another process, to the cluster's time.
     #[must_use]
     pub fn correct(&self, at: Timestamp) -> Timestamp {
-        let Some(error) = self.skew_millis() else { return at };
+        let Some(skew) = self.skew_millis() else { return at };
 
         // The machine's clock is wrong now, but `at` may have been read before it jumped. Such a time is
         // right, and can be recognised because it is far from what the machine's clock shows now.
-        let was_read_after_jump = at.0.abs_diff(self.machine_time().0) < error.unsigned_abs() / 2;
-        if was_read_after_jump { Timestamp(at.0.saturating_add_signed(-error)) } else { at }
+        let was_read_after_jump = at.0.abs_diff(self.machine_time().0) < skew.unsigned_abs() / 2;
+        if was_read_after_jump { Timestamp(at.0.saturating_add_signed(-skew)) } else { at }
     }
 
     #[must_use]

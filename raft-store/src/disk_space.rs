@@ -83,7 +83,7 @@ pub(crate) async fn watch(
         let task_disk = SharedDisk::clone(&disk);
         let task_dir = dir.clone();
         let measure = move || FreeSpace::measure(&*task_disk, &task_dir, min_free);
-        // For the node's health: `watch` reports a measurement that hangs, and `record` one that fails.
+        // For the node's health: `tasks.watch` reports a hung measurement, and `tasks.record` a failed one.
         let reading = tasks.watch(Task::DiskSpace, blocking(&*disk, measure)).await;
         tasks.record(Task::DiskSpace, &reading);
 

@@ -75,8 +75,8 @@ pub struct Recovery {
     node: NodeId,
     log: LogStore,
     machine: StateMachine,
-    last: LogIdOf<TypeConfig>,
-    found: StoredCluster,
+    last_applied: LogIdOf<TypeConfig>,
+    stored_cluster: StoredCluster,
 }
 
 impl Recovery {
@@ -104,14 +104,14 @@ impl Recovery {
         apply_log(data_dir, &mut log, &mut machine, end).await?;
 
         let (applied, membership) = machine.applied_state().await.map_err(failed("cannot read the state"))?;
-        let last = applied.ok_or_else(|| no_data("the log and the state are empty"))?;
+        let last_applied = applied.ok_or_else(|| no_data("the log and the state are empty"))?;
         let state = machine.view().current().state.clone();
         let cluster = state.cluster.ok_or_else(|| no_data("the cluster was never formed"))?;
 
-        let found = StoredCluster {
+        let stored_cluster = StoredCluster {
             cluster,
-            term: last.leader_id.term,
-            last_log: last.index,
+            term: last_applied.leader_id.term,
+            last_log: last_applied.index,
             committed: committed.map_or(0, |id| id.index),
             members: members(&membership),
             runs: state.runs.len() + state.count_archived_runs() as usize,
@@ -119,7 +119,7 @@ impl Recovery {
             doubt: log.doubt(),
         };
 
-        Ok(Self { data_dir: data_dir.to_owned(), node, log, machine, last, found })
+        Ok(Self { data_dir: data_dir.to_owned(), node, log, machine, last_applied, stored_cluster })
     }
 
     #[must_use]
@@ -129,7 +129,7 @@ impl Recovery {
 
     #[must_use]
     pub fn stored_cluster(&self) -> &StoredCluster {
-        &self.found
+        &self.stored_cluster
     }
 
     /// Returns the state after applying the whole log, including uncommitted entries.
@@ -142,10 +142,10 @@ impl Recovery {
     /// interruption leaves either the old or the new cluster intact. Each call creates a different cluster.
     pub async fn recover(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
         let cluster = new_cluster_id(at);
-        let old_members = member_names(&self.found.members);
+        let old_members = member_names(&self.stored_cluster.members);
 
         // The recovery takes the next log index, so the new snapshot supersedes the whole old log.
-        let last = LogId { index: self.last.index + 1, ..self.last };
+        let last = LogId { index: self.last_applied.index + 1, ..self.last_applied };
         let mut state = (*self.machine.view().current().state).clone();
         state_machine::recover(&mut state, last.index, at, cluster, self.node, &old_members);
 

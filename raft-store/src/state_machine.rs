@@ -350,10 +350,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let disk = Arc::clone(self.snapshots.disk());
         let content = blocking(&*disk, install).await?;
 
-        let before = self.state.clone();
+        let old_state = self.state.clone();
         self.restore(&content);
-        // Dropping a large state takes time. Do it in the background.
-        disk.spawn_blocking(Box::new(move || drop((before, content))));
+        // Freeing a large state takes time. `old_state` has kept it alive, so that it is freed in the
+        // background.
+        disk.spawn_blocking(Box::new(move || drop((old_state, content))));
         Ok(())
     }
 

@@ -247,6 +247,7 @@ impl Store {
         self.inner.tasks.close();
         self.inner.tasks.wait().await;
 
+        // `changed` fails once the last user of the log has dropped its sender.
         let mut open = self.inner.log_open.clone();
         let closed = async { while open.changed().await.is_ok() {} };
         if tokio::time::timeout(LOG_CLOSE_TIMEOUT, closed).await.is_err() {

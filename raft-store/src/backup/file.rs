@@ -235,9 +235,9 @@ impl DiskFile for PartFile {
         let pieces = &self.part.pieces;
         while !bytes.is_empty() {
             // Find the piece that holds `offset`. It ends where the next piece begins.
-            let next = pieces.partition_point(|piece| piece.part_offset <= offset);
-            let piece = pieces[..next].last().ok_or(io::ErrorKind::UnexpectedEof)?;
-            let piece_end = pieces.get(next).map_or(self.part.size, |next| next.part_offset);
+            let next_index = pieces.partition_point(|piece| piece.part_offset <= offset);
+            let piece = pieces[..next_index].last().ok_or(io::ErrorKind::UnexpectedEof)?;
+            let piece_end = pieces.get(next_index).map_or(self.part.size, |next| next.part_offset);
 
             let count = bytes.len().min(piece_end.saturating_sub(offset) as usize);
             if count == 0 {

@@ -81,7 +81,9 @@ impl CapturedState {
 }
 
 /// Adapts a backup writer to the [`DiskFile`] that [`snapshot::write`] expects. Supports only sequential
-/// writes. Holds None once the writer has been taken back.
+/// writes.
+///
+/// The file is shared through an `Arc`. The `Option` lets [`CapturedState::write`] take the writer back out.
 struct SequentialFile<W>(Mutex<Option<Output<W>>>);
 
 struct Output<W> {

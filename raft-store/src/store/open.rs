@@ -72,8 +72,9 @@ impl Store {
         let quarantine = Quarantine::new(log.doubt());
         let network = Network::new(connector.clone(), quarantine.clone());
         let losses = network.losses();
-        let config = Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? };
-        let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine)
+        let raft_config =
+            Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? };
+        let raft = Raft::new(me, Arc::new(raft_config), network, log.clone(), machine)
             .await
             .map_err(|error| OpenError::Raft { why: error.into() })?;
 
@@ -258,12 +259,12 @@ impl StoredMarkers {
         let read_joined = |disk: SharedDisk, dir: &Path| JoinedCluster::read(&*disk, dir);
         let joined = open_blocking(disk, "the mark of joining", data_dir.to_owned(), read_joined).await?;
 
-        let read_others = move |disk: SharedDisk, dir: &Path| {
+        let read_markers = move |disk: SharedDisk, dir: &Path| {
             let founders = markers::load_founders(&*disk, dir)?;
             let is_member = markers::is_marked_as_member(&*disk, dir)?;
             Ok(Self { joined, founders, is_member })
         };
-        open_blocking(disk, "the marks", data_dir.to_owned(), read_others).await
+        open_blocking(disk, "the marks", data_dir.to_owned(), read_markers).await
     }
 }
 
