@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use cluster_state::{ClusterState, PoolDemand};
 use common::tasks::Task;
-use domain::{MachineState, NodeId, NodeName, PoolSettings, Reply, Timestamp};
+use domain::{MachineState, NodeId, NodeName, PoolMachine, PoolSettings, Reply, Timestamp};
 use futures::future::join_all;
 use metrics::{counter, gauge};
 use planner::{Demand, Growth, Scaler, machine_name};
@@ -46,13 +46,14 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CALLS_PER_POOL: usize = 16;
 
-/// A call of a provider that has ended.
+/// A call of a provider that has ended, or the pause that follows a failed deletion.
 enum EndedCall {
     /// The creation has succeeded, failed or been skipped.
     Create(NodeName),
-    /// The machine is deleted, or the pause after a failed deletion is over.
-    Delete(NodeName),
+    SuccessfulDelete(NodeName),
     FailedDelete(NodeName),
+    /// The deletion may now be tried again.
+    PauseAfterFailedDelete(NodeName),
     /// The list is None if the call has failed, or this node may no longer lead.
     List(Arc<PoolSettings>, Option<MachineList>),
 }
@@ -73,7 +74,8 @@ struct Pools {
     leader: LeaderContext,
     scaler: Scaler,
     calls: JoinSet<EndedCall>,
-    /// Machines with a call under way. A deletion must not overtake the creation.
+    /// The machines that get no further call now, because one is under way or a deletion has just failed.
+    /// A deletion must not overtake the creation.
     busy: BTreeSet<NodeName>,
     /// When this leader's call to create each machine returned.
     created_at: BTreeMap<NodeName, Timestamp>,
@@ -130,7 +132,7 @@ impl Pools {
         self.gauges.record(&demand);
 
         let removals = self.scaler.shrink(&state, &demand, now);
-        join_all(removals.into_iter().map(|command| shrink(&self.leader, command))).await;
+        join_all(removals.into_iter().map(|command| commit_removal(&self.leader, command))).await;
         for growth in demand.growth(&state, now) {
             self.grow(growth).await;
         }
@@ -170,8 +172,8 @@ impl Pools {
     /// Creating a machine needs its *ticket*, the secret with which it joins the cluster. The state gets only
     /// the ticket's hash, so no later leader can create the same machine again.
     ///
-    /// `counted` is how many machines the pool had when the demand was calculated. If it has more by now, the
-    /// demand has been met already.
+    /// `counted` is the pool's size when the demand was calculated. The command carries it, so that a pool
+    /// which has grown since then does not grow twice for the same demand.
     async fn grow(&mut self, Growth { pool, counted, machines: count }: Growth) {
         let Some(identity) = &self.leader.options.providers.identity else { return };
         let new_machines = names_and_tickets(&self.leader.replica.state(), identity, &pool, count);
@@ -196,7 +198,7 @@ impl Pools {
         }
     }
 
-    /// Does nothing while the machine has a call under way.
+    /// Does nothing while the machine is busy.
     fn start_deletion(&mut self, pool: &Arc<PoolSettings>, name: NodeName) {
         if !self.busy.insert(name.clone()) {
             return;
@@ -239,15 +241,15 @@ impl Pools {
                 self.busy.remove(&name);
                 self.created_at.insert(name, self.now());
             }
-            EndedCall::Delete(name) => {
+            EndedCall::SuccessfulDelete(name) | EndedCall::PauseAfterFailedDelete(name) => {
                 self.busy.remove(&name);
             }
             EndedCall::FailedDelete(name) => {
-                // The machine stays busy for a pause. After that, a round starts its deletion again.
+                // The machine stays busy during the pause, so that its deletion is not repeated at once.
                 let pause = sleep(PROVIDER_INTERVAL);
                 self.calls.spawn(async move {
                     pause.await;
-                    EndedCall::Delete(name)
+                    EndedCall::PauseAfterFailedDelete(name)
                 });
             }
             EndedCall::List(pool, list) => {
@@ -266,8 +268,8 @@ impl Pools {
             self.start_deletion(pool, stray);
         }
 
-        // A provider needs some time to list a new machine, so the planner spares recent ones. A machine with
-        // a call under way is passed off as created at `asked_at`, so that it is spared too.
+        // A provider needs some time to list a new machine, so the planner spares recent ones. A busy machine
+        // counts as created at `asked_at`, so that the planner spares it too.
         let created_at = |name: &NodeName| {
             if self.busy.contains(name) { Some(asked_at) } else { self.created_at.get(name).copied() }
         };
@@ -325,7 +327,7 @@ async fn delete_machine(leader: LeaderContext, provider: PoolProvider, name: Nod
     match provider.delete(&name).await {
         Ok(()) => {
             commit(&leader, ForgetMachine { name: name.clone() }.into()).await;
-            EndedCall::Delete(name)
+            EndedCall::SuccessfulDelete(name)
         }
         Err(error) => {
             report_failure(&leader, &provider, format!("{name}: {error}")).await;
@@ -360,33 +362,43 @@ fn count_failure(provider: &PoolProvider) {
     counter!(POOL_PROVIDER_FAILURES, "pool" => provider.pool.name().clone()).increment(1);
 }
 
-/// Commits one of the scaler's commands. If it retires a machine, adds why the machine has failed, and counts
-/// a machine that was never used.
-async fn shrink(leader: &LeaderContext, mut command: Command) {
-    let state = leader.replica.state();
-    let mut pool_of_unused_machine = None;
-
-    if let Command::RetireMachine(RetireMachine { name, failure }) = &mut command
-        && let Some(machine) = state.machines.get(name)
-    {
-        // The machine's own log is about to be deleted with it, so keep what its worker has reported.
-        if let Some(failure) = failure
-            && let MachineState::Joined(worker) = machine.state
-            && let Some(obstacle) = obstacle_of(leader, worker).await
-        {
-            *failure = format!("{failure}: {obstacle}");
-        }
-
-        let has_jobs =
-            matches!(machine.state, MachineState::Joined(id) if state.held_jobs(id).next().is_some());
-        if !has_jobs && !state.has_worked(machine) {
-            pool_of_unused_machine = Some(machine.settings.name().clone());
-        }
+/// Commits one of the scaler's commands, which retire machines and remove workers.
+async fn commit_removal(leader: &LeaderContext, command: Command) {
+    if let Command::RetireMachine(retire) = command {
+        retire_machine(leader, retire).await;
+    } else {
+        commit(leader, command).await;
     }
+}
 
-    let is_applied = commit(leader, command).await;
-    if is_applied && let Some(pool) = pool_of_unused_machine {
-        counter!(POOL_MACHINES_UNUSED, "pool" => pool).increment(1);
+/// Retires a machine for the scaler, and counts it in the metrics if it was never used.
+async fn retire_machine(leader: &LeaderContext, RetireMachine { name, failure }: RetireMachine) {
+    let state = leader.replica.state();
+    let machine = state.machines.get(&name);
+
+    // The machine's own log is about to be deleted with it, so keep what its worker has reported.
+    let failure = match (failure, machine.map(|machine| machine.state)) {
+        (Some(why), Some(MachineState::Joined(worker))) => Some(with_obstacle(leader, worker, why).await),
+        (unchanged, _) => unchanged,
+    };
+    let is_applied = commit(leader, RetireMachine { name, failure }.into()).await;
+
+    if is_applied && let Some(unused) = machine.filter(|machine| is_unused(&state, machine)) {
+        counter!(POOL_MACHINES_UNUSED, "pool" => unused.settings.name().clone()).increment(1);
+    }
+}
+
+/// Returns whether a machine has no job now, and has not worked before.
+fn is_unused(state: &ClusterState, machine: &PoolMachine) -> bool {
+    let has_jobs = matches!(machine.state, MachineState::Joined(id) if state.held_jobs(id).next().is_some());
+    !has_jobs && !state.has_worked(machine)
+}
+
+/// Appends the worker's obstacle to the text of a failure, if the worker has reported one.
+async fn with_obstacle(leader: &LeaderContext, worker: NodeId, failure: String) -> String {
+    match obstacle_of(leader, worker).await {
+        Some(obstacle) => format!("{failure}: {obstacle}"),
+        None => failure,
     }
 }
 
