@@ -19,7 +19,7 @@ use crate::wakeups::ticker;
 
 pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut ticker = ticker(leader.options.reconcile);
-    let mut tasks = JoinSet::new();
+    let mut running = JoinSet::new();
     // The key is a connection's name and version.
     let mut watchers = HashMap::<_, AbortHandle>::new();
 
@@ -27,7 +27,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             // An error that is no panic comes from a watcher that was aborted below.
-            Some(Err(error)) = tasks.join_next() => if error.is_panic() { return Err(error.into()) },
+            Some(Err(error)) = running.join_next() => if error.is_panic() { return Err(error.into()) },
             _ = ticker.tick() => {}
         }
         let connections = leader.replica.state().connections.clone();
@@ -52,7 +52,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             let board = leader.tasks().clone();
             let watcher =
                 connector.watch(name.clone(), connection.version, leader.options.missed_every, board);
-            entry.insert(tasks.spawn(watcher));
+            entry.insert(running.spawn(watcher));
         }
     }
 }

@@ -165,18 +165,20 @@ async fn resend_missed(
     missed: &mut MissedWebhooks,
 ) -> Result<usize, CheckError> {
     let settings = leader.notify_settings();
-    let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
-    let Some(forge) = Forge::from_name(forge).filter(|forge| can_resend_webhooks(*forge)) else {
+    let Some(StatusApi { forge: forge_name, api_url, token: sealed_token }) = &repo.access.status else {
+        return Ok(0);
+    };
+    let Some(forge) = Forge::from_name(forge_name).filter(|forge| can_resend_webhooks(*forge)) else {
         return Ok(0);
     };
 
-    // A GitHub App has one webhook for all repositories. `connection_watchers` has that one checked.
+    // A GitHub App has one webhook for all repositories. The watcher of its connection checks it.
     let has_connection = leader.replica.state().repo_status(id).link.is_some();
     if has_connection && forge.connects_as_app() {
         return Ok(0);
     }
 
-    let token = settings.vault.open(repo.sealing_name(), Purpose::Statuses, &token.0)?;
+    let token = settings.vault.open(repo.sealing_name(), Purpose::Statuses, &sealed_token.0)?;
     let api = ForgeApi { client, forge, api_url, token: &token };
 
     // The webhook's URL ends with the repository's id if a connection has created it, and otherwise with its

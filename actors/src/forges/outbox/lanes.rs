@@ -46,8 +46,8 @@ pub enum Failure {
     Message,
     /// The receiver did not answer, or asked for a pause. The whole lane waits.
     Receiver(Duration),
-    /// The cause may be either. The whole lane waits, and then its other subjects go first. So a message that
-    /// always fails cannot block them.
+    /// The cause may be the message or the receiver. The whole lane waits, and then its other subjects go
+    /// first. So a message that always fails cannot block them.
     Unclear(Duration),
 }
 
@@ -126,7 +126,7 @@ impl<L: Clone + Eq + Hash, K: Eq + Hash> Lanes<L, K> {
             }
         }
 
-        // The sort is stable, so the keys without such a failure come first and keep their order.
+        // Keys without an unclear failure go first. The sort is stable, so they keep their order.
         candidates.sort_by_key(|message| self.unclear_failures.get(&message.key).copied());
 
         let mut taken = Vec::new();

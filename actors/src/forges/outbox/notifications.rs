@@ -23,8 +23,8 @@ use crate::metrics::{
     SENT_TO_RETRY, age_seconds,
 };
 
-/// Retry period for a mail that some recipients already have. It is shorter than [`NOTIFICATION_MILLIS`],
-/// because their later mails wait behind this one, but long enough for greylisting.
+/// How long a mail is retried if some of its recipients already have it. Their later mails wait behind this
+/// one, so the time is shorter than [`NOTIFICATION_MILLIS`]. It is still long enough for greylisting.
 const PARTLY_SENT_MILLIS: u64 = 30 * 60 * 1000;
 
 /// The name under which the health checks list all mail to single people. One wrong address is no fault of
@@ -145,8 +145,8 @@ async fn send(
     let settings = leader.notify_settings();
     let is_personal = domain::person_of_rule(&id.rule).is_some();
 
-    // No operator has set up personal mail as a rule, so a missing mail server is no fault, and the mail is
-    // dropped. The account page of each person says so.
+    // Unlike the mail of a rule, personal mail arises without any operator asking for it. So a missing mail
+    // server is no fault, and the mail is dropped. The account page of each person says so.
     if is_personal && settings.mailer.is_none() {
         let result = SendResult::GivenUp("the leader has no mail server".to_owned());
         let recorded = leader.replica.propose(ReportNotification { id, result }.into()).await;
@@ -158,9 +158,9 @@ async fn send(
     let sent = settings.send(&id, &message, details.as_ref(), &target, &mut reached).await;
 
     // The error may quote addresses and a receiver's answer, which only administrators may read.
-    let without_details = sent.as_ref().map_err(|_| "it was not delivered; the leader's log says why");
+    let health_result = sent.as_ref().map_err(|_| "it was not delivered; the leader's log says why");
     let health_subject = if is_personal { PERSONAL_MAIL } else { &id.rule };
-    leader.tasks().record_for(Task::Notifications, health_subject, &without_details);
+    leader.tasks().record_for(Task::Notifications, health_subject, &health_result);
 
     let may_retry = !has_passed(&leader.replica.state(), message.at.plus_millis(retry_millis));
     let mut retry_after = None;

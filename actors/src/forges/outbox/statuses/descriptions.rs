@@ -19,7 +19,9 @@ pub(super) fn describe_verdict(
     verdict: &CommitVerdict,
     deciding: Option<&WorkResult>,
 ) -> String {
-    let words = if let Some(work) = deciding.filter(|work| work.result > StatusResult::Succeeded) {
+    // Results are ordered from best to worst.
+    let unsuccessful = deciding.filter(|work| work.result > StatusResult::Succeeded);
+    let words = if let Some(work) = unsuccessful {
         describe_unsuccessful_work(state, work)
     } else if let Some(gap) = verdict.gaps.iter().find(|gap| gap.result() == verdict.result) {
         describe_gap(verdict, gap)
@@ -32,7 +34,7 @@ pub(super) fn describe_verdict(
     with_flaky_retry(words, was_retried && verdict.result.passes())
 }
 
-/// Describes the workflow that keeps a commit from passing.
+/// Describes a workflow that has neither succeeded nor been skipped.
 fn describe_unsuccessful_work(state: &ClusterState, work: &WorkResult) -> String {
     let name = &work.name;
     let words = match work.run {
@@ -83,7 +85,7 @@ fn count_workflows(verdict: &CommitVerdict) -> String {
     match skipped.len() {
         0 if passed.is_empty() => "no workflow runs for this commit".to_owned(),
         0 => format!("{} passed", count(passed.len(), "workflow")),
-        skipped => format!("{} passed, {skipped} skipped", count(passed.len(), "workflow")),
+        skipped_count => format!("{} passed, {skipped_count} skipped", count(passed.len(), "workflow")),
     }
 }
 

@@ -212,7 +212,7 @@ fn status_content(state: &ClusterState, repo: RepoId, status: CommitStatus) -> O
         return Some(StatusContent { state: forge_state(result), context, description, page });
     };
 
-    // Readers expect the result of the newest run, so name the run if it is another.
+    // Readers expect the result of the newest run. If an older run decides, name it.
     let description = if status.run == status.newest { words } else { format!("run #{number}: {words}") };
     Some(StatusContent { state: subject_state(state, deciding, result), context, description, page })
 }
@@ -241,8 +241,8 @@ fn short_ref(git_ref: &str) -> Option<String> {
     ["refs/heads/", "refs/tags/"].iter().find_map(|prefix| git_ref.strip_prefix(prefix)).map(str::to_owned)
 }
 
-/// Returns the branch or tag that an event builds. For a pull request, that is its head, unless that is in a
-/// fork.
+/// Returns the branch or tag that an event builds. A pull request builds its head branch. None if the head
+/// branch is in a fork.
 fn ref_of_event(event: &Event) -> Option<String> {
     let name = match short_ref(&event.git_ref) {
         Some(name) => name,
@@ -287,7 +287,7 @@ pub(super) fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
 
 /// Returns the annotations of each job's last attempt that name a file. GitHub accepts no others.
 fn annotations(state: &ClusterState, id: RunId) -> Vec<Annotation> {
-    let attempts = state.jobs_of(id).filter_map(|(id, job)| state.attempts.get(&job.attempt_id(id)));
+    let attempts = state.jobs_of(id).filter_map(|(job_id, job)| state.attempts.get(&job.attempt_id(job_id)));
     let all = attempts.flat_map(|attempt| attempt.annotations.iter());
     all.filter(|annotation| !annotation.file.is_empty()).take(MAX_CHECK_ANNOTATIONS).cloned().collect()
 }

@@ -187,9 +187,8 @@ impl StatusTry {
     /// Sends `message`. If there is a search for archived runs, the message is first built again with their
     /// results.
     async fn run(self, mut message: Message, search: Option<RunQuery>) -> SendOutcome<Receipt> {
-        // The state has no results of runs that release 0.4 has archived, nor of commits that the state has
-        // forgotten. So use an *overlay*: the current state, with the archived runs that `search` finds added
-        // to it.
+        // The state lacks some old results: those of runs that release 0.4 has archived, and those of commits
+        // that it has forgotten. An *overlay* is the state plus the archived runs that `search` finds.
         let has_search = search.is_some();
         let overlay = match self.leader.storage.overlay(Vec::from_iter(search), clock::now()).await {
             Ok(overlay) => overlay,
@@ -253,11 +252,11 @@ impl StatusTry {
             }
         };
 
-        // A refused status is sent again once the repository has a new token, but only after the answers that
-        // a token can cause. 404 is one of them, because forges hide a private repository behind it.
+        // If the token may have caused the refusal, the status is sent again once the repository has a new
+        // token. A token can cause 404 too, because forges answer so for a private repository.
         let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
-        // The combined status is also sent for a commit that a force push has removed before anybody could
-        // read it. That the forge lacks this commit says nothing about the repository.
+        // A force push may remove a commit before anybody has read it, and its combined status is sent all
+        // the same. The forge then lacks the commit, which says nothing about the repository.
         let is_expected_refusal = lacks_commit && self.notice.run().is_none();
         if !is_expected_refusal {
             let resend = self.notice.run().filter(|_| should_resend);

@@ -6,8 +6,8 @@
 //!
 //! That a run has started is in no table. The sender keeps in memory which starts it has yet to report.
 //!
-//! If the forge refuses the repository's token, a commit's notice stays, marked `is_refused`. It is sent again once the
-//! repository has a new token.
+//! If the forge refuses the repository's token, a commit's notice stays, marked `is_refused`. It is sent
+//! again once the repository has a new token.
 
 use std::collections::BTreeSet;
 
@@ -74,8 +74,8 @@ impl Notice {
         }
     }
 
-    /// Returns whether the repository no longer reports statuses, or the notice is for a removed run whose saved status
-    /// is gone.
+    /// Returns whether the status can never be sent. Either its repository no longer reports statuses, or
+    /// its run was removed and the state has forgotten the result.
     pub(super) fn is_obsolete(&self, state: &ClusterState) -> bool {
         let destination = self.commit(state).and_then(|(repo, _)| message::destination(state, repo));
         if destination.is_none() {
@@ -89,8 +89,8 @@ impl Notice {
 
     /// Builds the command that removes the notice, unless the status has changed again since `fence`.
     ///
-    /// `should_resend` says that the forge has refused the token. Only a commit's notice records that here. For a run
-    /// and its jobs, the sender records it with a separate command, `ReportStatus`.
+    /// `should_resend` says that the forge has refused the token. Only the command for a commit's notice
+    /// carries this flag. For a run and its jobs, the sender reports the refusal with `ReportStatus`.
     pub(super) fn sent_command(&self, fence: Fence, should_resend: bool) -> Command {
         match self {
             Self::Run(run) => NoticeSent { run: *run, fence }.into(),

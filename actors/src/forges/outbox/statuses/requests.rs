@@ -47,14 +47,15 @@ pub(super) async fn send_message(
         client.send_status(&status, None).await
     };
 
-    let (RetryDecision::Done, Some(content)) = (&response.next, &message.path_status) else {
+    // The second status, under the workflow's path, follows only if the forge has accepted the first.
+    let (RetryDecision::Done, Some(path_content)) = (&response.next, &message.path_status) else {
         return response;
     };
     let path_status = Status {
-        state: content.state,
-        context: &content.context,
-        description: &content.description,
-        target_url: &format!("{base_url}/{}", content.page),
+        state: path_content.state,
+        context: &path_content.context,
+        description: &path_content.description,
+        target_url: &format!("{base_url}/{}", path_content.page),
         ..status
     };
     client.send_status(&path_status, None).await
