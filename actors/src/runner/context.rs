@@ -34,8 +34,8 @@ use crate::replica::SharedReplica;
 /// node that timestamps its reports may have a slower clock.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// A cleanup that takes longer than this is slow. While a cleanup is younger, the leader may place the next
-/// job on this node, where it waits for the slot.
+/// A cleanup that takes longer than this is slow. Until then, the leader may place the next job on this
+/// node, where the job waits for the slot.
 const SLOW_CLEANUP: Duration = Duration::from_secs(1);
 
 /// State shared by all actors and tasks of this module.
@@ -56,7 +56,7 @@ pub(super) struct RunnerContext {
     /// registration.
     pub(super) registered: watch::Sender<bool>,
     /// Whether this process has cancelled attempts because its drain deadline passed.
-    pub(super) drained: Arc<AtomicBool>,
+    pub(super) has_cancelled_for_drain: Arc<AtomicBool>,
     /// Notified once the node's properties are announced, so that the heartbeat task can start offering
     /// slots.
     pub(super) properties_announced: Arc<Notify>,
@@ -129,7 +129,8 @@ impl RunnerContext {
     /// Changes the outcome to `Lost` if this node cancelled the attempt at its drain deadline, so that the
     /// job is queued again. Keeps the outcome if the job itself was cancelled or preempted.
     pub(super) fn adjust_for_drain(&self, attempt: AttemptId, finished: AttemptResult) -> AttemptResult {
-        let was_drained = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
+        let was_drained =
+            finished.outcome == Outcome::Cancelled && self.has_cancelled_for_drain.load(Ordering::Relaxed);
         if !was_drained || self.replica.state().must_stop(attempt.job) {
             return finished;
         }
@@ -138,15 +139,15 @@ impl RunnerContext {
     }
 
     /// Returns whether this node's drain deadline is over, by the cluster's time or by the local clock.
-    pub(super) fn is_drained(&self) -> bool {
+    pub(super) fn is_drain_deadline_over(&self) -> bool {
         let state = self.replica.state();
         let local_time = Timestamp(clock::now().0.saturating_sub(CLOCK_TOLERANCE.as_millis() as u64));
         let now = state.now.max(local_time);
         state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_past_drain_deadline(now))
     }
 
-    /// Waits until this process is registered, and every member's release understands announcements about
-    /// placement.
+    /// Waits until this process is registered, and the cluster's release understands the announcements of a
+    /// node's properties and contents.
     pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
 

@@ -158,11 +158,11 @@ fn tell_supervisor(context: &RunnerContext, message: SupervisorMessage) {
     }
 }
 
-/// Replicates an attempt's output and reports its result. If the cluster can never accept that, reports a
-/// failure.
+/// Replicates an attempt's output and reports its result. If the cluster can never accept the result,
+/// reports a failure instead.
 async fn report_result(context: &RunnerContext, end: AttemptReport) -> ReportOutcome {
-    let finish = replicate_output(context, &end).await;
-    let mut reported = propose_end(context, &end, finish).await;
+    let command = replicate_output(context, &end).await;
+    let mut reported = propose_end(context, &end, command).await;
 
     if let Some(why) = permanent_rejection(&reported) {
         tracing::error!(attempt = %end.attempt, why, "the end was not accepted; reporting a failure instead");
@@ -176,10 +176,10 @@ async fn report_result(context: &RunnerContext, end: AttemptReport) -> ReportOut
 
 /// Proposes an attempt's end until it is applied. Cleans up meanwhile if that takes long, because freeing
 /// space must not depend on a commit.
-async fn propose_end(context: &RunnerContext, end: &AttemptReport, finish: Command) -> ReportOutcome {
+async fn propose_end(context: &RunnerContext, end: &AttemptReport, command: Command) -> ReportOutcome {
     let mut proposal = Box::pin(async {
         context.wait_for_first_key().await;
-        propose(&context.replica, end.attempt, finish).await
+        propose(&context.replica, end.attempt, command).await
     });
     let delayed_cleanup = async {
         tokio::time::sleep(context.options.heartbeat).await;
@@ -195,8 +195,8 @@ async fn propose_end(context: &RunnerContext, end: &AttemptReport, finish: Comma
 /// command that reports the attempt's result.
 async fn replicate_output(context: &RunnerContext, end: &AttemptReport) -> Command {
     let AttemptReport { attempt, fence, node, .. } = *end;
-    let mut finish = Box::pin(context.options.storage.finish(end.clone()));
-    if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
+    let mut replicating = Box::pin(context.options.storage.finish(end.clone()));
+    if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut replicating).await {
         return command;
     }
 
@@ -207,8 +207,8 @@ async fn replicate_output(context: &RunnerContext, end: &AttemptReport) -> Comma
     };
     // Do not let a hanging container engine delay the report. The cleanup runs again after the report.
     tokio::select! {
-        command = &mut finish => command,
-        _ = free_slot => finish.await,
+        command = &mut replicating => command,
+        _ = free_slot => replicating.await,
     }
 }
 

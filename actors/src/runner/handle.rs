@@ -68,7 +68,7 @@ impl Runners {
             deadline: watch::Sender::new(None),
             safe_job_deadline: watch::Sender::new(None),
             registered: watch::Sender::new(false),
-            drained: Arc::default(),
+            has_cancelled_for_drain: Arc::default(),
             properties_announced: Arc::default(),
             attempt_ended: Arc::default(),
             supervisor: AddressSlot::default(),
@@ -196,7 +196,7 @@ impl Runners {
 
     /// Cancels all attempts once this node's drain deadline is over.
     pub(super) fn cancel_if_drained(&self) {
-        if !self.context.is_drained() {
+        if !self.context.is_drain_deadline_over() {
             return;
         }
 
@@ -208,7 +208,7 @@ impl Runners {
         }
 
         // `adjust_for_drain` reads this flag when the cancelled attempts end.
-        self.context.drained.store(true, Ordering::Relaxed);
+        self.context.has_cancelled_for_drain.store(true, Ordering::Relaxed);
         for runner in uncancelled {
             runner.cancel();
         }

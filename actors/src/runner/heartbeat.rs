@@ -30,9 +30,9 @@ const RETRY_DIVISOR: u32 = 8;
 /// Tells the heartbeat loop what to do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum HeartbeatOutcome {
-    /// Wait for the normal interval: the lease was renewed, there is no leader, or the registration has
-    /// failed.
-    Done,
+    /// Hurrying would not help: for example, the lease was renewed, there is no leader, or the registration
+    /// has failed.
+    WaitAsUsual,
     /// Send the next heartbeat early: the leader did not answer or has changed, or the node has just regained
     /// its lease and can offer slots again.
     RetrySoon,
@@ -72,7 +72,7 @@ pub(super) async fn run(
 
         match stop.run_until_cancelled(beat(&runners, &gateway, &mut registration)).await {
             None => return Ok(()),
-            Some(HeartbeatOutcome::Done) => {}
+            Some(HeartbeatOutcome::WaitAsUsual) => {}
             Some(HeartbeatOutcome::RetrySoon | HeartbeatOutcome::NotRegistered) => {
                 ticker.reset_after(context.options.heartbeat / RETRY_DIVISOR);
             }
@@ -85,7 +85,7 @@ async fn beat(runners: &Runners, gateway: &Gateway, registration: &mut Registrat
     if !registration.is_done {
         registration.is_done = register(&runners.context, &mut registration.pending_since).await;
         if !registration.is_done {
-            return HeartbeatOutcome::Done;
+            return HeartbeatOutcome::WaitAsUsual;
         }
     }
 
@@ -176,7 +176,7 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
     let context = &runners.context;
     let mut leadership = context.replica.leadership();
     let leader = leader_id(&leadership.borrow_and_update());
-    let Some(leader) = leader else { return HeartbeatOutcome::Done };
+    let Some(leader) = leader else { return HeartbeatOutcome::WaitAsUsual };
 
     let Offer { holdings, free_slots } = runners.offer();
     let sent = Instant::now();
@@ -205,11 +205,11 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
 
             // After a time without a lease, send another heartbeat soon to offer the slots again.
             let has_regained_lease = !had_lease && has_lease_at(context, sent);
-            if has_regained_lease { HeartbeatOutcome::RetrySoon } else { HeartbeatOutcome::Done }
+            if has_regained_lease { HeartbeatOutcome::RetrySoon } else { HeartbeatOutcome::WaitAsUsual }
         }
         Ok(answer) => {
             tracing::warn!(?answer, "unexpected answer to a heartbeat");
-            HeartbeatOutcome::Done
+            HeartbeatOutcome::WaitAsUsual
         }
         Err(CallError::Rejected { rejection: Rejection::NotRegistered, .. }) => {
             tracing::warn!("the leader does not know this process: registering again");

@@ -1,6 +1,10 @@
-//! Removes what no attempt owns any more: containers and directories of ended attempts that could not be
-//! removed earlier, logs of attempts that the state no longer contains, blobs that this node need not keep,
-//! networks of slots that no longer exist, and mirrors of removed repositories.
+//! Removes what no attempt owns any more:
+//!
+//! - containers and directories of ended attempts, if they could not be removed earlier;
+//! - logs of attempts that the state no longer contains;
+//! - blobs that this node need not keep;
+//! - networks of slots that no longer exist;
+//! - mirrors of removed repositories.
 //!
 //! A sweep first lists the local files, then waits until the local state has caught up with the leader.
 //! Anything that is listed but missing from that state has therefore been deleted, and is not just too new.
@@ -108,7 +112,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     clean_ended_attempts(runners, &state, &survivors).await;
     context.work.tidy(context.options.facts.capacity.slots).await;
 
-    // Remove logs and blobs.
+    // Remove logs and blobs. A log stays while its attempt is on this node, or in the state.
     let mut present: BTreeSet<AttemptId> = context.active_runners().keys().copied().collect();
     present.extend(survivors.iter().map(|survivor| survivor.attempt));
     old_files.logs.retain(|attempt| !present.contains(attempt) && state.attempt_with_log(*attempt).is_none());

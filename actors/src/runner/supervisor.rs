@@ -28,9 +28,9 @@ use super::messages::{Leftovers, StoredResult, SupervisorMessage};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
 
-/// An attempt that has stopped normally gives up its slot before its cleanup. It keeps the slot if the node's
-/// unfinished cleanups have reached this number times its number of slots. So a node whose container engine
-/// hangs soon takes no more jobs.
+/// Limits a node's unfinished cleanups, for each of its slots. Below the limit, a stopped attempt gives up
+/// its slot before its cleanup. At the limit it keeps the slot, so that a node whose container engine hangs
+/// soon takes no more jobs.
 const MAX_CLEANUPS_PER_SLOT: usize = 4;
 
 /// Starts one [`Runner`] for each attempt of this node.
@@ -145,8 +145,8 @@ impl Actor for RunnerSupervisor {
                 state.publish_counts();
                 Ok(())
             }
-            // A runner has failed. Stop instead of returning an error: ractor runs `post_stop`, which waits
-            // for all runners before the restart, only after a stop.
+            // A runner has failed. `post_stop` must wait for the other runners before the restart. ractor
+            // skips `post_stop` after an error, so stop instead of returning one.
             SupervisionEvent::ActorTerminated(_, _, Some(why)) => {
                 myself.stop(Some(why));
                 Ok(())
@@ -185,6 +185,7 @@ async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProce
         for report in &reports {
             execution::clean_if_disk_is_low(&context, report).await;
         }
+        // Only the registration may end the wait below.
         std::future::pending().await
     };
     tokio::select! {
