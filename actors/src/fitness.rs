@@ -93,8 +93,8 @@ impl Fitness {
     }
 
     /// Returns the obstacles for the node's health report. `release` is the one that the cluster has agreed
-    /// on. Peers of older releases cannot decode the obstacles that leave a node fit, so those are then left
-    /// out.
+    /// on. In an older release, the report has only the obstacles that make the node unfit, because older
+    /// peers can decode no others.
     #[must_use]
     pub fn report(&self, release: Release) -> Vec<Obstacle> {
         if release.has(Capability::TaskReports) { self.all_obstacles() } else { self.obstacles() }

@@ -44,10 +44,12 @@ impl<'a> KeyHolders<'a> {
     }
 }
 
-/// Returns a key that the node lacks but needs in order to run jobs. A node needs the *main key*, which is
-/// the one that seals the most secrets. It also needs every other key that seals a secret and that a majority
-/// of members has. If no single member has all of those keys, no node could pass, so then only the main key
-/// is needed.
+/// Returns a key that the node lacks but needs in order to run jobs. A node needs:
+///
+/// - the *main key*, which seals the most secrets;
+/// - each *majority key*: a key that seals some secret, and that a majority of members has.
+///
+/// If no member has all of these keys, no node could pass. In that case only the main key is needed.
 #[must_use]
 pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<KeyId> {
     let holders = KeyHolders::new(state, node, own);

@@ -213,12 +213,12 @@ impl Actor for Task {
         (work, stop): Self::Arguments,
     ) -> Result<TaskState, ActorProcessingErr> {
         let tracker = TaskTracker::new();
-        let work = tracker.spawn(work);
+        let running = tracker.spawn(work);
 
         // A second task waits for the first, so that it can report a panic too.
         let name = self.name;
         tracker.spawn(async move {
-            let result = work.await.unwrap_or_else(|join| {
+            let result = running.await.unwrap_or_else(|join| {
                 let failure = match join.try_into_panic() {
                     Ok(panic) => Failure::panicked(name, &*panic),
                     Err(join) => Failure::Panicked { child: name, why: join.to_string() },
@@ -362,9 +362,10 @@ fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
     state.slots.iter_mut().enumerate().find(|(_, slot)| runs_actor(slot))
 }
 
-/// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted. The
-/// lower supervisor needs many restarts before each time that it gives up, and all levels count within the
-/// same time window. So this level would see too few failures in a window ever to give up itself.
+/// Returns whether a child failed because a supervisor below gave up. Such a child is not restarted.
+///
+/// Restarting it could go on for ever. The lower supervisor takes many restarts to give up, so it fails only
+/// rarely. This supervisor would never count enough of those failures within its window to give up itself.
 fn is_escalation(error: &ActorProcessingErr) -> bool {
     let failure = error.downcast_ref::<Failure>();
     matches!(failure, Some(Failure::TooOften { .. } | Failure::Escalated { .. }))

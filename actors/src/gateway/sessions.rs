@@ -240,7 +240,7 @@ struct SessionManager {
     server: ActorRef<NodeServerMessage>,
     inbox: ActorRef<InboxMessage>,
     /// Yields the name of the server or the inbox when that actor has ended.
-    ended: JoinSet<&'static str>,
+    actor_exits: JoinSet<&'static str>,
     pending_links: PendingLinks,
     next_link_number: u64,
     dials: JoinSet<(NodeId, Result<Link, transport::Error>)>,
@@ -284,16 +284,16 @@ impl SessionManager {
         let subscription = Box::new(events);
         server.cast(NodeServerMessage::SubscribeToEvents { id: "gateway".to_owned(), subscription })?;
 
-        let mut ended = JoinSet::new();
-        ended.spawn(wait_for_exit(inbox_exit, "the inbox"));
-        ended.spawn(wait_for_exit(server_exit, "ractor_cluster's node server"));
+        let mut actor_exits = JoinSet::new();
+        actor_exits.spawn(wait_for_exit(inbox_exit, "the inbox"));
+        actor_exits.spawn(wait_for_exit(server_exit, "ractor_cluster's node server"));
 
         Ok(Self {
             gateway,
             dialer,
             server,
             inbox,
-            ended,
+            actor_exits,
             pending_links,
             next_link_number: 0,
             dials: JoinSet::new(),
@@ -315,7 +315,7 @@ impl SessionManager {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
                 never = faults::poll_faults_at(Point::Sessions) => match never {},
-                Some(who) = self.ended.join_next() => {
+                Some(who) = self.actor_exits.join_next() => {
                     return Err(format!("{} ended", who.unwrap_or("a part of the gateway")).into());
                 }
                 link = incoming.recv() => match link {
@@ -344,7 +344,7 @@ impl SessionManager {
         // An error only means that the actor had already stopped.
         drop(self.server.stop_and_wait(None, None).await);
         drop(self.inbox.stop_and_wait(None, None).await);
-        while self.ended.join_next().await.is_some() {}
+        while self.actor_exits.join_next().await.is_some() {}
 
         self.gateway.inner.sessions.by_id.lock().clear();
         self.gateway.inner.sessions.update_gauge();
@@ -480,6 +480,7 @@ fn ping(gateway: &Gateway, pings: &mut JoinSet<EndedPing>, id: SessionId, sessio
     let group = inbox_group(session.peer.as_str(), boot);
     let timeout = options.ping_every;
     let request = Request::Introduce { from: options.me, ticket: gateway.inner.tickets.issue(&session.peer) };
+    // The receiver checks no ticket for an introduction.
     let ticketed = TicketedRequest { ticket: NO_TICKET, request };
 
     pings.spawn(async move {

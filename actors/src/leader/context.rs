@@ -40,17 +40,19 @@ impl LeaderContext {
         proposed
     }
 
-    /// Removes from the health checks the failures that `task` has recorded for repositories, except for
-    /// those that still exist and that `is_served` accepts. No later success would end the other failures.
+    /// Makes the health checks forget the failures of `task` for the repositories that it no longer handles.
+    /// Only a success for the same repository ends a failure, so these failures would stay for ever.
+    ///
+    /// `is_handled` says whether the task still works on a repository. A removed repository is never handled.
     pub(crate) fn forget_repo_failures_unless(
         &self,
         task: Task,
-        is_served: impl Fn(&ClusterState, RepoId, &Repo) -> bool,
+        is_handled: impl Fn(&ClusterState, RepoId, &Repo) -> bool,
     ) {
         let state = self.replica.state();
         self.tasks().retain_subjects(task, |name| {
             let found = name.parse().ok().and_then(|name| state.find_repo(&name));
-            found.is_some_and(|(id, repo)| is_served(&state, id, repo))
+            found.is_some_and(|(id, repo)| is_handled(&state, id, repo))
         });
     }
 

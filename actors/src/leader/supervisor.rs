@@ -156,14 +156,16 @@ impl Actor for QueueSupervisor {
 }
 
 impl State {
-    /// Spawns a task that reports the next change of the leadership, or the confirmation that this node waits
-    /// for. Each message spawns the next such task, so exactly one runs at a time.
+    /// Spawns a task that reports the next change of the leadership. If this node is elected but not yet
+    /// confirmed, the task also asks a quorum to confirm it, and reports whichever comes first.
+    ///
+    /// The task ends with its message, and the handler spawns the next one. So exactly one runs at a time.
     fn watch_leadership(&mut self) {
         let replica = Arc::clone(&self.arguments.replica);
         let known = self.leadership.clone();
         let is_running = self.running.is_some();
         let needs_confirmation = known.is_me && !is_running;
-        let pause = self.arguments.options.reconcile;
+        let interval = self.arguments.options.reconcile;
 
         self.tasks.spawn(async move {
             let mut leadership = replica.leadership();
@@ -173,7 +175,7 @@ impl State {
             tokio::select! {
                 never = faults::poll_faults_at(Point::Queue), if is_running => match never {},
                 changed = leadership.wait_for(has_changed) => Ok(Message::Leadership(changed?.clone())),
-                began = confirm(&replica, pause), if needs_confirmation => Ok(Message::Confirmed(began)),
+                began = confirm(&replica, interval), if needs_confirmation => Ok(Message::Confirmed(began)),
             }
         });
     }
@@ -237,14 +239,14 @@ impl Arguments {
 /// Waits until a quorum confirms that this node is the leader, and returns when the successful check began.
 /// Before that, the local state may lack committed entries and a later leader may exist, so this node must
 /// not grant leases, cancel attempts or revoke placements.
-async fn confirm(replica: &SharedReplica, pause: Duration) -> Instant {
+async fn confirm(replica: &SharedReplica, interval: Duration) -> Instant {
     loop {
         let began = Instant::now();
         match replica.confirm().await {
             Ok(()) => return began,
             Err(error) => tracing::debug!(%error, "failed to confirm leadership; trying again"),
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
     }
 }
 

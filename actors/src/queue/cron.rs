@@ -43,9 +43,10 @@ pub fn schedule_times(cron: &str, zone: &str, last: Timestamp, now: Timestamp) -
     Some(ScheduleTimes { missed, next: next.ok().map(to_timestamp) })
 }
 
-/// Returns where the forward search for the latest missed time begins. After a long outage that is a day
-/// before the time which a backward search finds, so that the forward search does not visit every time since
-/// `last`.
+/// Returns where the forward search for the latest missed time begins. That is usually `last`.
+///
+/// After a long outage, a search from `last` would visit too many times. So a backward search finds roughly
+/// the latest time, and the forward search begins a day before it.
 fn search_start(cron: &Cron, zone: Tz, last: Timestamp, now: Timestamp) -> Option<Timestamp> {
     if now.millis_since(last) <= DAY_MILLIS {
         return Some(last);

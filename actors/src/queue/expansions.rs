@@ -213,11 +213,13 @@ fn next_delivery<'a>(
         return Some(candidate);
     }
 
-    // Each older delivery gets one more try before the candidate overtakes it. It has had that try once its
-    // last try has ended at or after the time when the candidate became due.
-    let due_at = candidate.due_at()?;
-    let older = line[..index].iter().find(|older| older.last_tried_at().is_some_and(|at| at < due_at));
-    Some(older.copied().unwrap_or(candidate))
+    // Each older delivery gets one more try before the candidate overtakes it. Only a try that has ended
+    // since the candidate became due counts.
+    let candidate_due_at = candidate.due_at()?;
+    let is_owed_try =
+        |older: &PendingDelivery<'_>| older.last_tried_at().is_some_and(|at| at < candidate_due_at);
+    let older = line[..index].iter().copied().find(is_owed_try);
+    Some(older.unwrap_or(candidate))
 }
 
 impl PendingDelivery<'_> {
@@ -236,7 +238,7 @@ impl PendingDelivery<'_> {
         Some(Timestamp(self.due_at()?.0.saturating_sub(delay_millis)))
     }
 
-    /// Picks a node by the delivery's id, and the next node on each retry, so that one node with a bad disk
+    /// Picks a node by the delivery's id. Each retry moves on by one node, so that a node with a bad disk
     /// cannot block a delivery. None if there are no nodes.
     fn choose_node(self, nodes: &[NodeId]) -> Option<NodeId> {
         let turn = (self.id.0 as usize).wrapping_add(usize::from(self.delivery.tries));

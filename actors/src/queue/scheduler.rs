@@ -39,7 +39,7 @@ pub(crate) enum Message {
     /// Jobs, nodes or leases may have changed, or the reconcile interval has passed.
     Changed,
     /// A planning round has ended. Holds the new values for the fields of [`State`] with these names.
-    Planned { applied: LogIndex, planner: Box<Planner>, pause: Duration },
+    Planned { covered: LogIndex, planner: Box<Planner>, pause: Duration },
     /// The jobs were counted for the metrics.
     Counted,
 }
@@ -48,7 +48,7 @@ pub(crate) struct State {
     leader: LeaderContext,
     tasks: Tasks<Message>,
     /// The log index that the last plan covered. A later entry triggers the next plan.
-    applied: LogIndex,
+    covered: LogIndex,
     /// Keeps what it has learned about the queue from one plan to the next. None before the first plan, and
     /// while the planning task has it.
     planner: Option<Box<Planner>>,
@@ -70,7 +70,7 @@ impl Actor for Scheduler {
     ) -> Result<State, ActorProcessingErr> {
         let mut state = State {
             tasks: Tasks::new("scheduler", Address::new(myself, backlog)),
-            applied: LogIndex::default(),
+            covered: LogIndex::default(),
             planner: None,
             pause: leader.options.debounce,
             counted_at: None,
@@ -91,8 +91,8 @@ impl Actor for Scheduler {
         match mail.open() {
             Message::Changed => state.plan(),
             Message::Counted => state.counted_at = Some(Instant::now()),
-            Message::Planned { applied, planner, pause } => {
-                state.applied = applied;
+            Message::Planned { covered, planner, pause } => {
+                state.covered = covered;
                 state.planner = Some(planner);
                 state.pause = pause;
 
@@ -122,7 +122,7 @@ impl State {
     /// Spawns the task that waits for a reason to plan again.
     fn wait_for_change(&mut self) {
         let leader = self.leader.clone();
-        let covered = self.applied;
+        let covered = self.covered;
 
         self.tasks.spawn(async move {
             let mut applied = leader.replica.applied();
@@ -136,7 +136,7 @@ impl State {
         });
     }
 
-    /// Spawns the task that plans. The task borrows the planner, and returns it in its message.
+    /// Spawns the task that plans. The task takes the planner, and returns it in its message.
     fn plan(&mut self) {
         let planner = self.planner.take().unwrap_or_default();
         self.tasks.spawn(plan_round(self.leader.clone(), planner, self.pause));
@@ -179,7 +179,7 @@ async fn plan_round(
     }
 
     // Read the index before the state, so that the plan covers at least that entry.
-    let applied = *leader.replica.applied().borrow();
+    let covered = *leader.replica.applied().borrow();
     let state = leader.replica.state();
     let (candidates, candidates_at) = leader.leases.with_table(|table, now| {
         let candidates = if state.queue.is_empty() { BTreeSet::new() } else { table.candidates(&state, now) };
@@ -212,7 +212,7 @@ async fn plan_round(
         let debounce = leader.options.debounce;
         (took * PAUSE_FACTOR).clamp(debounce, debounce * MAX_PAUSE_DEBOUNCES)
     };
-    Ok(Message::Planned { applied, planner, pause: next_pause })
+    Ok(Message::Planned { covered, planner, pause: next_pause })
 }
 
 /// Proposes a plan, and returns whether any part was accepted. The next plan covers whatever fails.

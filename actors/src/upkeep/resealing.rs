@@ -99,7 +99,7 @@ pub fn reseal_commands(
         return Vec::new();
     }
 
-    // Other keys may open what the earlier ones could not.
+    // If the keys have changed, try the unreadable secrets again.
     if unreadable.keys != keys {
         *unreadable = UnreadableSecrets { keys, ..UnreadableSecrets::default() };
     }

@@ -4,8 +4,8 @@
 //! moves them out of the replicated state, and so out of memory. The archived runs of one day are stored as a
 //! *segment*, and their small logs and artifacts in *bundles*.
 //!
-//! Each node configures these times for itself. A time is *agreed* once the cluster has adopted one value for
-//! it in the replicated state.
+//! Each node's configuration says how long data is kept, and how long runs stay in memory. Such a time is
+//! *agreed* once the cluster has adopted one value for it in the replicated state.
 
 use std::convert::Infallible;
 use std::io;
@@ -71,7 +71,7 @@ async fn delete_regularly(leader: &LeaderContext) -> Infallible {
 fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestamp) -> Vec<Deletion> {
     let runs = state.expired_runs(retention, now);
     let artifacts = state.expired_artifacts(now);
-    let logs = state.runs_with_expired_logs(retention, now);
+    let runs_with_old_logs = state.runs_with_expired_logs(retention, now);
     let history = state_machine::expired_history(state, retention, now);
 
     let mut deletions = vec![
@@ -89,9 +89,9 @@ fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestam
         },
         Deletion {
             what: "the logs of runs",
-            count: logs.len(),
+            count: runs_with_old_logs.len(),
             retention_millis: retention.log_millis,
-            command: ExpireLogs { runs: logs }.into(),
+            command: ExpireLogs { runs: runs_with_old_logs }.into(),
         },
         Deletion {
             what: "segments and bundles of old runs",
