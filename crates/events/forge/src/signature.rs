@@ -75,10 +75,9 @@ impl<'a> SignedRequest<'a> {
         Err(unauthorized("no v1 signature matches the body"))
     }
 
-    /// Returns the keys that the secret may stand for. A secret without the `whsec_` prefix may be a plain
-    /// password or a key in base64.
+    /// Returns the keys that the secret may stand for. A secret with the prefix `whsec_` stands for one key. Any other
+    /// secret may be a plain password or a key in base64, so both readings are tried.
     fn possible_keys(&self) -> Result<Vec<Vec<u8>>, WebhookError> {
-        // The first key is the plain secret, or what follows `whsec_`. The second is the whole secret read as base64.
         let mut keys = vec![signing_key(self.secret).map_err(unauthorized)?];
         if let Ok(decoded) = STANDARD.decode(self.secret)
             && !decoded.is_empty()

@@ -42,7 +42,8 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
     if secret.is_empty() {
         return Err(unauthorized("the repository has no secret to check it with"));
     }
-    // Some signatures also cover the delivery id. A valid one then returns that id. A wrong signature is an error.
+
+    // A wrong signature is an error. `signed_id` is the forge's delivery id, if the signature covers it.
     let signed_id = forge.dialect().check_signature(&SignedRequest { headers, body, secret, now })?;
 
     let digest = match signed_id {

@@ -61,6 +61,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
             return Err(rejection_problem(why));
         }
     };
+    // The webhook of an unknown repository was checked against a random secret, and so has been rejected above.
     let Some(recipient) = recipient else { return Err(bad_signature()) };
 
     if !recipient.matches_payload(&verified.webhook.repository) {
@@ -96,8 +97,8 @@ struct Recipient {
 impl Recipient {
     /// Returns whether a payload about `in_payload` is meant for this repository.
     fn matches_payload(&self, in_payload: &forge::Repository) -> bool {
-        // Such a repository's secret is known only to the webhook that Troupe created for it. So the signature is
-        // enough, even if the payload has another name because the repository was renamed.
+        // Troupe has created this webhook and shared the secret with no other, so the signature is enough. The payload
+        // may have another name, because the repository may have been renamed.
         if self.is_named_by_id {
             return true;
         }
@@ -207,9 +208,9 @@ pub(super) async fn commit_deliveries(
         all_are_duplicates &= delivery.is_duplicate;
     }
 
-    let mut ids = ids.into_iter();
-    let first = ids.next();
-    Ok(DeliveryReceipt { delivery: first, duplicate: all_are_duplicates, reason, more: ids.collect() })
+    // The receipt names the first delivery in `delivery`, and the others in `more`.
+    let more = ids.split_off(1);
+    Ok(DeliveryReceipt { delivery: ids.pop(), duplicate: all_are_duplicates, reason, more })
 }
 
 struct CommittedDelivery {
@@ -230,7 +231,7 @@ async fn commit_delivery(
         return Err(problem);
     }
 
-    // The key has the forge's own id of the webhook. The log names it beside the id of the delivery.
+    // The key is only logged. It has the forge's id of the webhook, by which an operator can find the delivery.
     let key = match &command {
         Command::AcceptDelivery(accept) => accept.key.clone(),
         _ => String::new(),

@@ -3,20 +3,23 @@
 //! Jobs with a reservation come first, then starving jobs, then all others in fair-share order.
 //!
 //! - A *share* is a group of jobs that the queue treats fairly against other such groups.
-//! - A *shape* is what a job requires of a node.
+//! - A *shape* is what a job requires of a node. Its `example` is any one job of that shape.
 //! - A *line* has the queued jobs of one repository and one shape. Only its first job is considered.
 //! - A job is *due* once it has waited so long that newer jobs of its share may not overtake it.
 //! - A job is *starving* if it is due, comes first in its share, and has waited for `OUT_OF_TURN_MILLIS`.
 //! - A *tenant* is a repository's share, with the limits that apply to the repository's jobs.
 //! - A *reservation* keeps a node's capacity for a job that does not fit yet. It may name *victims*: running
 //!   jobs of lower priority, which are preempted to make room.
+//! - The *offered* nodes are those that can take jobs in this plan.
 //!
-//! In this file, `node` is a position in the [`NodeIndex`], and `line` is one in the [`TurnOrder`], which sorts the
-//! lines by whose turn it is. To *serve* a job is to try to place it, or else to reserve a node for it. The *offered*
-//! nodes are those that can take jobs in this plan. A shape's `example` is any one job of that shape.
+//! The lines take turns, as the [`TurnOrder`] decides. In its turn, a line's first job is *served*: the plan tries to
+//! place it, or else to reserve a node for it. Afterwards the line is one of these:
 //!
-//! To *advance* a line is to take its first job and charge its share for it. A *blocked* line gets no more turns in this
-//! plan. A *skipped* line is a blocked one whose job may still claim a node before a later job takes it.
+//! - *advanced*: its next job comes first, and its share is charged for the job that was served;
+//! - *blocked*: it gets no more turns in this plan;
+//! - *skipped*: it is blocked, but its job may still reserve a node that a later job is about to take.
+//!
+//! In this file, `node` is a position in the [`NodeIndex`], and `line` is a position in the [`TurnOrder`].
 
 use std::collections::BTreeMap;
 
@@ -55,7 +58,7 @@ struct Round<'a> {
     /// Lines whose first job fits on no node, and has waited long enough to reserve one.
     skipped_lines: Vec<usize>,
     /// For each shape, the highest priority at which the search for jobs to preempt has failed.
-    no_victims: BTreeMap<ShapeId, i8>,
+    failed_victim_searches: BTreeMap<ShapeId, i8>,
     /// How many jobs this plan preempts.
     victim_count: usize,
     /// The placed jobs, each with the line that it comes from.
@@ -84,7 +87,7 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
         planned: PlannedUsage::default(),
         reserved: NodeSet::default(),
         skipped_lines: Vec::new(),
-        no_victims: BTreeMap::new(),
+        failed_victim_searches: BTreeMap::new(),
         victim_count: 0,
         placed_from: Vec::new(),
         plan: Plan::default(),
@@ -152,17 +155,21 @@ impl<'a> Round<'a> {
             if let Some((node, record)) = self.choose_node(job) {
                 return self.place(job, node, record);
             }
-            // With nobody to preempt, the job's present reservation is enough.
-            if self.may_preempt()
-                && !self.waits_for_victims(job)
-                && let Some((node, victims)) = self.victims_for(job, Some(reserved_node))
-                && !victims.is_empty()
-            {
+            if let Some((node, victims)) = self.new_victims_for(job, reserved_node) {
                 return self.reserve(job, node, ReservationKind::Preempting(victims));
             }
         }
 
         self.hold_capacity(job, reserved_node);
+    }
+
+    /// Finds jobs to preempt for a job that has a reservation. Returns None if there are none, or if the job only has
+    /// to wait for jobs that are stopping already.
+    fn new_victims_for(&mut self, job: &QueuedJob, reserved_node: usize) -> Option<(usize, Vec<JobId>)> {
+        if !self.may_preempt() || self.waits_for_victims(job) {
+            return None;
+        }
+        self.victims_for(job, Some(reserved_node)).filter(|(_, victims)| !victims.is_empty())
     }
 
     /// Returns whether jobs that were preempted for this one are still stopping.
@@ -293,14 +300,14 @@ impl<'a> Round<'a> {
         }
 
         // A search that failed for this shape would also fail at the same or a lower priority.
-        if self.no_victims.get(&job.shape).is_some_and(|failed_at| *failed_at >= priority) {
+        if self.failed_victim_searches.get(&job.shape).is_some_and(|failed_at| *failed_at >= priority) {
             return None;
         }
 
         let candidates = preemptible_below(state, priority);
         let found = find_victims(state, nodes, wanted, priority, candidates, is_usable, is_affordable);
         if found.is_none() {
-            self.no_victims.insert(job.shape, priority);
+            self.failed_victim_searches.insert(job.shape, priority);
         }
         found
     }

@@ -21,16 +21,14 @@ impl ApplyContext<'_> {
             self.start_wait_timer(id);
         }
 
-        // The job joins its concurrency group only when nothing else holds it.
+        // The job joins its concurrency group only when nothing else holds it. A busy concurrency group holds it, too.
         let hold_reason = self.state.hold_reason(id);
         let may_begin = hold_reason.is_none() && self.join_job_group(id);
 
         let Some(job) = self.state.jobs.get(&id) else { return };
-        let next_state = match job.form {
-            _ if !may_begin => JobState::Held,
-            JobForm::Group { .. } => JobState::Open,
-            _ => JobState::Queued,
-        };
+        let is_group = matches!(job.form, JobForm::Group { .. });
+        let begun_state = if is_group { JobState::Open } else { JobState::Queued };
+        let next_state = if may_begin { begun_state } else { JobState::Held };
         // Joining a concurrency group can cancel the job's own run, and so finish this job.
         if job.state != next_state && !matches!(job.state, JobState::Finished(_)) {
             self.move_job(id, next_state);
@@ -43,7 +41,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Ends a job that waiting would not help. Returns whether it did.
+    /// Skips or fails the job if it may not run, however long it waits. Returns whether the job has ended.
     fn end_if_it_must_not_run(&mut self, id: JobId) -> bool {
         self.skip_deployment_in_shadow(id)
             || self.end_if_labels_missing(id)

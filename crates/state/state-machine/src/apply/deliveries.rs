@@ -9,8 +9,8 @@
 //! - a *list* of the repository's refs as they are now, which Troupe compares with the refs that it knows.
 //!
 //! There are two rules for comparing moves. A cluster with `Capability::RefHistory` keeps a *history* of each ref's
-//! moves, and looks the new move up there. A cluster without it has only two keys for this, `by_ref` and `by_commit`.
-//! That older rule must stay, because old log entries must give the same state when they are replayed.
+//! moves, which it calls *steps*, and looks the new move up there. The *older rule* has no history, and compares two
+//! of the `DeliveryKeys` instead. It must stay, because old log entries must give the same state when they are replayed.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -52,8 +52,8 @@ pub struct AcceptDelivery {
 impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
 
-    /// Returns the first release that understands this command. That is the release which added the newest of the
-    /// fields that this event sets.
+    /// Returns the first release that understands this command. Later releases have added fields to events, so the
+    /// newest field that is set decides.
     fn since(&self) -> Release {
         if self.event.ref_move.is_some() {
             Capability::RefHistory.release()
@@ -90,9 +90,9 @@ pub(super) struct DeliveryKeys {
     /// From the forge's id of the delivery. None if the forge sent no id.
     by_id: Option<Arc<str>>,
     by_body: Arc<str>,
-    /// Leads to the ref's last push. Used only before [`Capability::RefHistory`].
+    /// Leads to the ref's last push. Only the older rule uses it.
     pub(super) by_ref: Arc<str>,
-    /// Leads to a recovered push of the commit. Used only before [`Capability::RefHistory`].
+    /// Leads to a recovered push of the commit. Only the older rule uses it.
     pub(super) by_commit: Arc<str>,
 }
 
@@ -129,22 +129,16 @@ impl AcceptDelivery {
             context.release_key(&keys.by_body, earlier);
         }
 
-        // The same move of the ref, reported in another way.
-        let move_to_record = if context.has(Capability::RefHistory) {
-            match self.compare_with_history(context, source) {
-                Some(MoveNews::Repeat { step, delivery: earlier }) => {
-                    context.complete_known_move(repo, event, step, source);
-                    return duplicate_of(earlier);
-                }
-                new_move => new_move,
-            }
-        } else {
-            // The older rule compares keys, and has no history in which to record the move.
-            if let Some(earlier) = context.find_push_by_keys(self, &keys) {
-                return duplicate_of(earlier);
-            }
-            None
-        };
+        // The same move of the ref, reported by another source or with another body.
+        let uses_older_rule = !context.has(Capability::RefHistory);
+        if uses_older_rule && let Some(earlier) = context.find_push_by_keys(self, &keys) {
+            return duplicate_of(earlier);
+        }
+        let move_news = if uses_older_rule { None } else { self.compare_with_history(context, source) };
+        if let Some(MoveNews::Repeat { step, delivery: earlier }) = move_news {
+            context.complete_known_move(repo, event, step, source);
+            return duplicate_of(earlier);
+        }
 
         // The delivery is no duplicate, so store it.
         if context.state.deliveries.contains(&id) {
@@ -153,14 +147,10 @@ impl AcceptDelivery {
         self.remember_keys(context, keys);
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
 
-        // A cluster that was restored from a backup *catches up* on the pushes that its state lacks. The cluster that
-        // it replaces may have built them already. Such a push is a *possible repeat*: its jobs that are unsafe to
-        // run twice wait for a person's approval (see `repeats.rs`). This is unrelated to `MoveNews::Repeat` above,
-        // which is a second report of a known move.
-        if self.is_recovered() && context.state.is_catching_up(repo) {
+        if self.may_have_run_before_restore(context) {
             mark_as_possible_repeat(context.state, id);
         }
-        if let Some(news) = move_to_record {
+        if let Some(news) = move_news {
             context.record_new_move(id, news, source);
         }
         if self.shows_that_webhooks_arrive(context) {
@@ -169,8 +159,15 @@ impl AcceptDelivery {
         Ok(Reply::Delivery { id, duplicate: false })
     }
 
-    /// Asks the ref's history whether it has this move already. None if the delivery does not belong in a history:
-    /// it moves no ref, or it is not the report of a new commit, as when it only reads the triggers.
+    /// A cluster that was restored from a backup *catches up*: it recovers the pushes that its state lacks. The cluster
+    /// that it replaces may have built them already. So their jobs that are unsafe to run twice wait for a person's
+    /// approval (see `repeats.rs`).
+    fn may_have_run_before_restore(&self, context: &ApplyContext<'_>) -> bool {
+        self.is_recovered() && context.state.is_catching_up(self.repo)
+    }
+
+    /// Asks the ref's history whether it has this move already. Returns None if the delivery reports no new commit of
+    /// a ref, and so belongs in no history.
     fn compare_with_history(&self, context: &ApplyContext<'_>, source: MoveSource) -> Option<MoveNews> {
         let event = &self.event;
         let belongs_in_history = event.moves_ref() && announces_commit(event, &self.only_path);
@@ -255,7 +252,7 @@ impl AcceptDelivery {
     fn shows_that_webhooks_arrive(&self, context: &ApplyContext<'_>) -> bool {
         // The kinds of events that only a forge sends are exactly those that any member may propose.
         let is_forge_event = self.authority() == Authority::Member;
-        // A recovered push shows that its webhook did not arrive. Releases without this capability still count it.
+        // A recovered push shows that its webhook did not arrive. Before `RefComparison`, it counted as a webhook.
         let replaces_webhook = self.is_recovered() && context.has(Capability::RefComparison);
         // A delivery that only reads the triggers does not count either.
         let is_for_all_workflows = self.only_path.is_empty();
@@ -336,8 +333,9 @@ impl ApplyContext<'_> {
         event: Event,
         only_path: &str,
     ) {
-        // If a run that may have run before a restore has caused this event, then the event's runs may have run, too.
+        // An event's `cause` is the run that has triggered it. If that run may be a repeat, so may the event's runs.
         let may_repeat = event.cause.is_some_and(|run| self.state.possible_repeats.contains(&run));
+        // `self.fence` is the index of the log entry that is being applied.
         let log_index =
             if self.has(Capability::DeliveryOrder) { self.fence.0.into() } else { SinceFormat::default() };
         let delivery = Delivery {

@@ -170,7 +170,7 @@ impl ApplyContext<'_> {
         self.create_attempt(attempt, node);
         self.effects.push(Effect::StartAttempt { node, attempt, fence });
 
-        // This also drains a worker that is meant for only one job.
+        // A worker counts its attempts. If it is meant for only one job, it is drained now.
         self.count_placement(node);
         let is_first_attempt = number == 1;
         if is_first_attempt {
@@ -196,8 +196,9 @@ impl ApplyContext<'_> {
             details: None.into(),
         };
         self.state.attempts.insert(id, record);
-        // An influence is something that has reached an attempt and is not its run's own code. The attempt inherits
-        // those of the jobs that it needs, because it may get their files.
+
+        // An *influence* is a way in which others can affect an attempt, such as a shared volume. The attempt inherits
+        // the influences of the jobs that it needs, because it may get their files.
         self.add_influences(id, self.state.inherited_influences(id.job));
 
         // A second node copies the log while it grows.

@@ -213,8 +213,8 @@ impl ApplyContext<'_> {
         self.move_job(id, JobState::Finished(outcome));
         self.settle(id.run);
 
-        // A finished job can give the cluster runs of its own to do: preparing a branch's caches, storing the job's
-        // set-up as a snapshot, or repeating the job to compare the artifacts.
+        // The cluster may follow a finished job with side runs. They prepare a branch's caches, store the job's set-up
+        // as a snapshot, or repeat the job to compare the artifacts.
         self.request_warm_ups(attempt);
         self.queue_snapshot_builder(attempt);
         self.queue_rebuild(attempt);
@@ -225,8 +225,8 @@ impl ApplyContext<'_> {
     /// contact very many hosts.
     fn limit_network_record(&mut self, id: AttemptId) {
         let state = &*self.state;
-        let shared_bytes_of = |id: AttemptId| {
-            let record = state.attempts.get(&id).and_then(Attempt::network_record);
+        let shared_bytes_of = |attempt: AttemptId| {
+            let record = state.attempts.get(&attempt).and_then(Attempt::network_record);
             record.map_or(0, |record| record.contact_bytes().saturating_sub(OWN_CONTACT_BYTES))
         };
         let wanted = shared_bytes_of(id);

@@ -99,6 +99,7 @@ pub(super) struct RunOrigin<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct RerunSource<'a> {
     pub(super) run: RunId,
+    /// Who asked for the rerun.
     pub(super) sender: &'a str,
     /// How many jobs the old run began with. It may have gained more later, such as the members of a matrix that
     /// depends on the outputs of another job.
@@ -133,7 +134,7 @@ impl ApplyContext<'_> {
         }
 
         if needs_approval {
-            // This cancels a run only if too many runs of the repository wait for approval.
+            // If too many runs of the repository wait for approval, cancel the oldest.
             self.evict_oldest_unapproved(id);
             self.state.unapproved.insert(id, ());
             self.run_changed(id, RunChange::AwaitsApproval);
@@ -143,11 +144,13 @@ impl ApplyContext<'_> {
             self.join_run_group(id);
         }
 
-        // Tell the forge, and the workflows with a `workflow_run` trigger. None means that the run has no outcome
-        // yet.
-        self.queue_run_status(id, None);
+        // Tell the forge, and the workflows with a `workflow_run` trigger.
+        let no_outcome_yet = None;
+        self.queue_run_status(id, no_outcome_yet);
+        // A run that is created with an error can also change the statuses of earlier runs of its commit.
         self.queue_replaced_statuses(id);
-        self.trigger_workflow_runs(id, None);
+        self.trigger_workflow_runs(id, no_outcome_yet);
+
         // Let the jobs begin that wait for nothing. A run without open jobs finishes here.
         self.settle(id);
     }
