@@ -53,7 +53,7 @@ pub(super) async fn read(
 
     let mirrors = &sources.mirrors;
     let url = mirrors.clone_url(repo)?;
-    let reader = DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() };
+    let reader = DeliveryReader { state, sources, mirrors, delivery, repo, url, started_at: Instant::now() };
 
     if delivery.event.warm_up.is_some() { Box::pin(reader.read_warm_up()).await } else { reader.read().await }
 }
@@ -65,8 +65,8 @@ struct DeliveryReader<'a> {
     delivery: &'a Delivery,
     repo: &'a Repo,
     url: CloneUrl,
-    /// Refs that were fetched after this time count as current.
-    since: Instant,
+    /// When the reading began. A ref that was fetched after this time counts as current.
+    started_at: Instant,
 }
 
 /// Where the workflow files of an event come from.
@@ -108,7 +108,11 @@ impl DeliveryReader<'_> {
         }
 
         // Complete the event with what git knows.
-        let ref_warning = self.complete_ref_and_payload(&mut event, git_ref);
+        let ref_warning = complete_ref(&mut event, git_ref);
+        if let Some(cause) = event.cause {
+            // The payload of a `workflow_run` event describes the run that has caused it.
+            event.payload = workflow_run::payload(self.state, cause, &event.payload);
+        }
         self.add_head_commit(&mut event).await?;
         let origin = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = self.mirrors.default_branch(self.delivery.repo).await?;
@@ -175,12 +179,12 @@ impl DeliveryReader<'_> {
     async fn resolve_commit(&self, event: &mut Event) -> Result<EventCommit, ExpansionError> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
 
-        if self.dispatches_main().await? {
+        if self.defaults_to_main().await? {
             event.git_ref = "main".to_owned();
         }
         if self.builds_merge() {
-            // A pull request that is merged already is built at the commit that merged it. For others this gives
-            // None.
+            // A pull request that is merged already is built at the commit that merged it. For any other pull request,
+            // `event.merge` is None until `resolve_origin` merges it.
             event.merge =
                 merging::find_merge_on_base(self.mirrors, event, source).await?.map(Arc::new).into();
         }
@@ -189,7 +193,7 @@ impl DeliveryReader<'_> {
         if event.is_trial() {
             subject::resolve_trial(self.state, self.mirrors, event, self.repo_source()).await
         } else {
-            subject::resolve(self.mirrors, event, source, self.since).await
+            subject::resolve(self.mirrors, event, source, self.started_at).await
         }
     }
 
@@ -303,7 +307,7 @@ impl DeliveryReader<'_> {
     }
 
     async fn current_commit(&self, git_ref: &str) -> Result<String, Error> {
-        Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
+        Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.started_at).await?.commit)
     }
 
     /// Asks git whether a later move of the same ref was reported or built before this event.
@@ -349,8 +353,8 @@ impl DeliveryReader<'_> {
             return Ok(Some(why.to_owned()));
         }
 
-        // Do not read the message of a merged pull request, because its head commit may be gone. A merge has no
-        // `object` of Troupe's making if its commit is on the base branch already.
+        // Do not read the message of a merged pull request, because its head commit may be gone. Only a merge that
+        // Troupe has made itself has an `object`.
         let is_merged = event.merge.as_ref().is_some_and(|merge| merge.object.is_empty());
         if is_merged || event.is_trial() || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
             return Ok(None);
@@ -373,9 +377,9 @@ impl DeliveryReader<'_> {
         Ok(())
     }
 
-    /// Returns whether this is a dispatch without a ref that goes to the branch `main`. In repositories of older
-    /// editions, such a dispatch goes to `main` if that branch exists, even if the default branch is another one.
-    async fn dispatches_main(&self) -> Result<bool, ExpansionError> {
+    /// Returns whether the event gets `main` as its ref. A dispatch without a ref normally goes to the default branch.
+    /// In a repository of an older edition, it goes to `main` if that branch exists.
+    async fn defaults_to_main(&self) -> Result<bool, ExpansionError> {
         let event = &self.delivery.event;
         let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
         // Wait until all nodes know this rule, so that during an upgrade the branch does not depend on which node
@@ -386,49 +390,27 @@ impl DeliveryReader<'_> {
             return Ok(false);
         }
 
-        match self.mirrors.resolve_ref(&self.source("refs/heads/main", ""), self.since).await {
+        match self.mirrors.resolve_ref(&self.source("refs/heads/main", ""), self.started_at).await {
             Ok(_) => Ok(true),
             Err(Error::NoSuchCommit { .. }) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. `full_ref` is empty if no
-    /// ref is known to contain the commit. If the event names a ref nevertheless, this returns a warning.
-    fn complete_ref_and_payload(&self, event: &mut Event, full_ref: String) -> Option<String> {
-        let has_wrong_ref = full_ref.is_empty() && !event.git_ref.is_empty();
-        let warning = has_wrong_ref.then(|| {
-            format!(
-                "this run has no ref: the event names {}, which does not contain its commit",
-                event.git_ref
-            )
-        });
-
-        if !event.git_ref.starts_with("refs/") {
-            if event.kind == EventKind::WorkflowDispatch {
-                event.payload = payloads::with_ref(&event.payload, &full_ref);
-            }
-            event.git_ref = full_ref;
-        }
-
-        if let Some(cause) = event.cause {
-            event.payload = workflow_run::payload(self.state, cause, &event.payload);
-        }
-        warning
-    }
-
-    /// Finds the commit to read workflow files from. Also merges a pull request, if the repository builds
-    /// merges. `is_own` says whether the event's commit belongs to the repository.
+    /// Finds the commit to read workflow files from. Also merges a pull request, if the repository builds merges.
+    ///
+    /// `is_own` is false in one case: a closed pull request claims to come from the repository itself, but no branch or
+    /// tag has its commit. The commit could then be an outsider's. A pull request from a fork has `is_own` set.
     async fn resolve_origin(&self, event: &mut Event, is_own: bool) -> Result<WorkflowOrigin, Error> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
-        // Outsiders must not control what runs, so a pull request from a fork uses its target branch's workflows.
-        // `event.merge` is set at this point only if the pull request is merged already, and then its files are
-        // trusted.
-        let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
+        let is_merged_already = event.merge.is_some();
+        // Outsiders must not control what runs. So until their pull request is merged, it uses the workflows of its
+        // target branch.
+        let is_untrusted = (event.has_foreign_head() || !is_own) && !is_merged_already;
 
         let mut conflict = None;
-        if self.builds_merge() && is_own && event.merge.is_none() {
-            match merging::try_merge(self.mirrors, event, source, self.since).await? {
+        if self.builds_merge() && is_own && !is_merged_already {
+            match merging::try_merge(self.mirrors, event, source, self.started_at).await? {
                 Ok(merge) => event.merge = merge.map(Arc::new).into(),
                 Err(unmergeable) => conflict = Some(unmergeable.to_string()),
             }
@@ -441,7 +423,8 @@ impl DeliveryReader<'_> {
             checked_out.to_owned()
         };
         let head = subject::pull_request_source(event, source, is_own);
-        // The runs must not build a commit that is not the repository's, so they get the one with the workflow files.
+
+        // The runs must not build a commit of unknown origin. They build the target branch's commit instead.
         if !is_own {
             event.commit.clone_from(&commit);
         }
@@ -531,6 +514,23 @@ impl DeliveryReader<'_> {
             release: state.release,
         }
     }
+}
+
+/// Replaces a short or missing ref in the event with `full_ref`, the ref that contains the commit. `full_ref` is empty
+/// if no such ref is known. Returns a warning if the event names a ref that does not contain its commit.
+fn complete_ref(event: &mut Event, full_ref: String) -> Option<String> {
+    let has_wrong_ref = full_ref.is_empty() && !event.git_ref.is_empty();
+    let warning = has_wrong_ref.then(|| {
+        format!("this run has no ref: the event names {}, which does not contain its commit", event.git_ref)
+    });
+
+    if !event.git_ref.starts_with("refs/") {
+        if event.kind == EventKind::WorkflowDispatch {
+            event.payload = payloads::with_ref(&event.payload, &full_ref);
+        }
+        event.git_ref = full_ref;
+    }
+    warning
 }
 
 /// Explains why the event's runs wait for approval, where the reason is not obvious.

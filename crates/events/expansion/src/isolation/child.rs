@@ -116,9 +116,8 @@ struct RemoteRepository {
 }
 
 impl RemoteRepository {
-    /// Sends a lookup and waits for its answer. A task cannot handle a broken pipe, so an error is stored and the
-    /// result is None. Many answers are an `Option` themselves. Their callers flatten the two, which is safe because
-    /// `perform` discards the task's output after an error.
+    /// Sends a lookup and waits for its answer. A task cannot handle a broken pipe, so this stores the error and returns
+    /// None. Callers may put any answer in its place, because `perform` discards the task's output after an error.
     fn ask<T: DeserializeOwned>(&self, lookup: Lookup) -> Option<T> {
         match send(&Request::Lookup(lookup)).and_then(|()| receive()) {
             Ok(answer) => Some(answer),

@@ -30,7 +30,8 @@ pub(super) enum Request {
     TooLarge(u64),
 }
 
-/// A [`Repository`] method call that the child forwards to the node.
+/// A [`Repository`] method call that the child forwards to the node. Each variant is named after its method, and holds
+/// the arguments.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Lookup {
     File(String),

@@ -54,7 +54,7 @@ struct Children {
 /// Why a task failed. The messages are shown to users.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// This node has a problem. The task may succeed later.
+    /// This node could not start a child, or could not prepare a message for it. The task may succeed later.
     #[error("cannot start a process to read workflow files: {0}")]
     Start(#[source] std::io::Error),
     #[error("the process that read the workflow files {0}")]

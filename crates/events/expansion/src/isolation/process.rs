@@ -80,7 +80,7 @@ impl TaskSession {
         let ((exchanged, exit), errors) = tokio::join!(run_and_reap, read_stderr_start(stderr));
 
         let (crash, error) = match exchanged {
-            Ok(Ok(outcome)) => return outcome,
+            Ok(Ok(outcome_or_too_large)) => return outcome_or_too_large,
             Ok(Err(pipe_error)) => {
                 let own_exit = if child_exited_by_itself(&pipe_error) { exit.as_ref().ok() } else { None };
                 (classify_crash(own_exit, &errors), pipe_error)
@@ -135,6 +135,7 @@ impl TaskSession {
             let Ok(joined) = in_time else {
                 return Ok(Ok(ChildOutcome::SlowLookup(SlowLookup { lookup, answer })));
             };
+            // The first `?` is for a thread that has panicked, and the second for an answer that cannot be encoded.
             let frame = joined??;
             to_child.write_all(&frame).await?;
         }

@@ -107,6 +107,7 @@ impl Task for Expand {
         faults::exhaust_memory();
         let Self { files, event, only_path, with_own_range, facts, release } = &self;
 
+        // The expansion calls `changed` with a workflow's path when it evaluates that workflow's path filters.
         let filtered = RefCell::new(Vec::new());
         let changed = |path: &str| {
             filtered.borrow_mut().push(path.to_owned());
@@ -114,13 +115,13 @@ impl Task for Expand {
         };
         let input = ExpansionInput { event, only_path, facts, files: repository, changed: &changed };
 
-        let describe = listener_for_event(input);
+        let to_listener = listener_for_event(input);
         let listeners = RefCell::new(Vec::new());
         let invalid = RefCell::new(Vec::new());
         let hooks = FileHooks {
             on_parsed: &|path, workflow| {
                 if event.kind.checks_commit() {
-                    listeners.borrow_mut().push(describe(path, workflow));
+                    listeners.borrow_mut().push(to_listener(path, workflow));
                 }
             },
             on_invalid: &|path| invalid.borrow_mut().push(path.to_owned()),

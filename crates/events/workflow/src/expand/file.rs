@@ -94,7 +94,7 @@ impl<'a> FileExpander<'a> {
         let (linted, warnings) = lint_parsed(parsed, diagnostics, Origin { path, source: None }, &files);
         let workflow = match linted {
             Ok(workflow) => workflow,
-            // Errors are reported even if the file is only called by other workflows.
+            // A push, for example, reports the errors of every file, even of one that it does not start.
             Err(errors) if is_triggered || reports_all_errors(self.input.event.kind) => {
                 return Ok(self.fail_as_invalid(path, list_errors(path, &errors), factory));
             }

@@ -10,6 +10,9 @@
 //! A job's steps are stored separately from the job, as a *specification* that equal jobs share. A job's *key* is its
 //! unique name within the run. A *variant* is one combination of a matrix's values. To *defer* a job is to make it
 //! undecided.
+//!
+//! A [`Job`] is a job as the workflow file has it, and a [`NewJob`] is a job of the run. Most methods here take a `Job`
+//! and fill in the `NewJob` at `index`.
 
 mod calls;
 mod steps;
@@ -42,6 +45,9 @@ use crate::variants::{Variant, variants};
 
 /// Maximum length of a matrix job's key, apart from the number that makes it unique.
 const MAX_KEY_CHARS: usize = 200;
+
+/// An expansion is given up as soon as its jobs take this many bytes, which is far more than a run may take.
+const GIVE_UP_BYTES: usize = 4 * limits::MAX_SPEC_BYTES;
 
 /// The contexts that are stored with a job. The others can be built again from the run.
 const STORED_CONTEXTS: [&str; 7] =
@@ -194,11 +200,11 @@ impl<'a> RunBuilder<'a> {
     /// checked once the run is complete.
     fn check_size(&mut self, index: usize) -> Result<(), ExpandError> {
         let job = &self.jobs[index];
-        let group_bytes = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
+        let concurrency_bytes = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
         let environment_bytes = job.environment.as_ref().map_or(0, String::len);
-        self.job_bytes += size_of_job(job) + group_bytes + environment_bytes;
+        self.job_bytes += size_of_job(job) + concurrency_bytes + environment_bytes;
 
-        if self.job_bytes > 4 * limits::MAX_SPEC_BYTES {
+        if self.job_bytes > GIVE_UP_BYTES {
             let bytes = self.spec_bytes + self.job_bytes;
             return Err(ExpandError::too_large(self.path, RunTooLarge::Bytes { bytes }));
         }
@@ -213,7 +219,8 @@ impl<'a> RunBuilder<'a> {
                 self.jobs[index].condition = Condition::Never;
                 return Ok(());
             }
-            // The jobs that it needs do not run, so its contexts pretend that they have succeeded without outputs.
+
+            // The jobs that this one needs do not run. The contexts pretend that they have succeeded without outputs.
             let contexts = warm_up::admit(job, scope.workflow, scope.contexts, wanted.work)
                 .map_err(|diagnostic| scope.error(diagnostic))?;
             return self.expand_matrix(index, job, &WorkflowScope { contexts: &contexts, ..*scope });
@@ -269,17 +276,19 @@ impl<'a> RunBuilder<'a> {
         // files that it uses itself: they count towards the run's size limit.
         let tracker = self.files.fresh();
 
-        // For a workflow of another repository, record its commit. The decision needs that to find the workflow's
-        // lock file, and the actions that it names as `$/PATH`, which means in its own repository.
+        // Record the commit of a workflow from another repository. The decision needs the commit to find the workflow's
+        // lock file and its `$/PATH` actions, which lie in the workflow's own repository.
         if scope.source.is_some() {
             tracker.resolve_source(scope.path);
         }
+
+        // Compile the job, or walk through its call, so that the tracker sees every file that the job uses.
         match &job.work {
             Work::Steps(work) => {
                 let mut inliner = ActionInliner::new(&tracker, scope.origin());
                 let spec = compile_job(scope.workflow, job, work, &mut inliner, &mut Diagnostics::default());
-                // Fail now if the cluster's oldest release, which the leader may run, cannot represent this
-                // job.
+                // The encoding is only a check. It fails if the cluster's oldest release cannot represent the job, and
+                // the leader that decides the job may run that release.
                 self.factory.encode(Spec::Job(&spec))?;
             }
             Work::Call(call) => calls::record_called_files(call, scope.source, &tracker, scope.depth),

@@ -119,10 +119,10 @@ pub(super) fn evaluate_concurrency(
     setting: &model::Concurrency,
     contexts: &Object,
 ) -> Result<Option<Concurrency>, Diagnostic> {
-    // The whole setting is one expression. Read its value as if that stood in the file.
+    // The whole setting may be one expression. Then read its value as if it stood in the file, and evaluate that.
     if let Some(whole) = &setting.whole {
         let value = schema::evaluate(whole, &schema::JOB_CONCURRENCY, contexts)?;
-        // The only possible diagnostic is a conflict of keys, which the recursive call reports too.
+        // Drop the diagnostics. The only possible one is `QUEUE_AND_CANCEL_CONFLICT`, which is checked again below.
         return match model::concurrency(&value, &mut Diagnostics::default()) {
             Some(evaluated) => evaluate_concurrency(&evaluated, contexts),
             None => Ok(None),

@@ -43,19 +43,19 @@ impl StepSequencer {
     }
 
     fn complete_skipped_order(&mut self, active: ActiveOrder) {
-        // A stopped job skips every order that was created before the stop (`order.stopping` is false for those). The
-        // work may still be wanted, as with `always()`. So it stays next in line, and its condition is evaluated
-        // again.
-        let is_reconsidered = self.stopped.is_some() && !active.order.stopping;
+        // A stopped job skips every order that was issued before the stop. The work may still be wanted, as with
+        // `always()`. So it stays next in line, and its condition is evaluated again.
+        let was_issued_before_stop = self.stopped.is_some() && !active.order.stopping;
 
         match (active.stage, active.invocation) {
-            (Stage::Post, Some(invocation)) if is_reconsidered => {
+            (Stage::Post, Some(invocation)) if was_issued_before_stop => {
                 let what = PostWork::Program(Box::new(invocation));
                 self.post_hooks.push(PostHook { step: active.order.step, what });
             }
-            (Stage::Main, _) if !is_reconsidered => {
-                self.finish(Outcome::Skipped.into(), active.may_fail, &[], String::new());
-            }
+            // A step stays next in line until it is finished.
+            (Stage::Main, _) if was_issued_before_stop => {}
+            (Stage::Main, _) => self.finish(Outcome::Skipped.into(), active.may_fail, &[], String::new()),
+            // Any other hook is dropped.
             _ => {}
         }
     }
@@ -63,22 +63,7 @@ impl StepSequencer {
     fn complete_executed_order(&mut self, mut active: ActiveOrder, mut result: OrderResult) {
         let step = active.order.step;
         let effects = self.collect_effects(&mut active, &mut result);
-
-        // An error in the step's commands or files fails a step that has succeeded otherwise.
-        let mut exit =
-            StepExit { exit_code: result.exit_code, signal: result.signal, outcome: result.outcome };
-        let mut reason = result.answer.why.unwrap_or_default();
-        if !reason.is_empty() {
-            self.log_message(step, &reason);
-        }
-        for error in &effects.errors {
-            self.log_message(step, error);
-            if exit.outcome == Outcome::Succeeded {
-                exit.outcome = Outcome::Failed;
-                exit.exit_code = None;
-                reason.clone_from(error);
-            }
-        }
+        let (exit, mut reason) = self.judge_result(step, &result, &effects.errors);
         self.annotate_dropped_effects(step, &effects);
 
         // Keep what the step passes on.
@@ -121,9 +106,31 @@ impl StepSequencer {
         }
     }
 
-    /// Collects a step's effects from its commands, files and result. The job has a budget, `carry_over`, for all the
-    /// bytes that its steps leave in memory. If the effects exceed it, drops them together with the step's post-job
-    /// hook.
+    /// Returns how a step has ended and why, and logs its errors. The reason is empty if no message explains the end.
+    /// `errors` come from the step's commands and files, and fail a step that has succeeded otherwise.
+    fn judge_result(&mut self, step: u16, result: &OrderResult, errors: &[String]) -> (StepExit, String) {
+        let mut exit =
+            StepExit { exit_code: result.exit_code, signal: result.signal, outcome: result.outcome };
+        let mut reason = result.answer.why.clone().unwrap_or_default();
+        if !reason.is_empty() {
+            self.log_message(step, &reason);
+        }
+
+        for error in errors {
+            self.log_message(step, error);
+            if exit.outcome == Outcome::Succeeded {
+                exit.outcome = Outcome::Failed;
+                exit.exit_code = None;
+                reason.clone_from(error);
+            }
+        }
+        (exit, reason)
+    }
+
+    /// Collects a step's effects from its commands, files and result.
+    ///
+    /// `carry_over` is the job's budget for all the bytes that its steps leave in memory. A step that exceeds it gets an
+    /// error, and loses its effects and its post-job hook.
     fn collect_effects(&mut self, active: &mut ActiveOrder, result: &mut OrderResult) -> StepEffects {
         if self.input.system == System::Windows {
             result.written.convert_from_windows();
@@ -144,12 +151,17 @@ impl StepSequencer {
             }
             _ => 0,
         };
-        let Err(over_budget) = self.carry_over.take(effects.size() + post_hook_bytes) else { return effects };
-
-        active.invocation = None;
-        result.answer.post = None;
-        effects.errors.push(over_budget.to_string());
-        StepEffects { errors: effects.errors, warning: effects.warning, ..StepEffects::default() }
+        if let Err(over_budget) = self.carry_over.take(effects.size() + post_hook_bytes) {
+            active.invocation = None;
+            result.answer.post = None;
+            effects.errors.push(over_budget.to_string());
+            return StepEffects {
+                errors: effects.errors,
+                warning: effects.warning,
+                ..StepEffects::default()
+            };
+        }
+        effects
     }
 
     /// Tells the user about effects that were dropped without failing the step.
@@ -250,6 +262,7 @@ impl StepSequencer {
             Err(error) => Err(StepError::from(error)),
         };
 
+        // An error in the outputs fails an action that has succeeded otherwise.
         let step = self.top_level_index();
         let mut known_reason = self.inner_failure.take();
         let outputs = match within_budget {

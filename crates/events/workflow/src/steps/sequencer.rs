@@ -34,7 +34,7 @@ pub(super) struct ActiveOrder {
     pub(super) invocation: Option<ActionInvocation>,
     /// Whether the step has `continue-on-error`.
     pub(super) may_fail: bool,
-    /// The nesting level of the enclosing action whose timeout ends before the step's own timeout, if any.
+    /// Set if the timeout of an enclosing composite action ends before the step's own. Holds that action's level.
     pub(super) limited_by: Option<usize>,
     /// The script to show in the log.
     pub(super) logged_script: Option<String>,
@@ -154,7 +154,8 @@ impl StepSequencer {
         self.setup.unwrap_or_default()
     }
 
-    /// Asks the set-up's scope whether the current step belongs to it. Always true if the whole job runs.
+    /// Returns whether the current step may run. If only the set-up runs, `ask` decides from the set-up's scope and the
+    /// step's [`Self::path`]. If the whole job runs, every step may.
     pub(super) fn setup_allows(&mut self, ask: impl FnOnce(&mut SetupScope, &[usize]) -> bool) -> bool {
         if self.setup.is_none() {
             return true;
@@ -243,9 +244,8 @@ impl StepSequencer {
             Command::Env(..) => active.disabled_command = Some("set-env"),
             Command::Path(_) => active.disabled_command = Some("add-path"),
             Command::Refused(name) => active.disabled_command = Some(name),
-            // The log limits how many secrets a job may mask, but does not count blank ones, or those that differ
-            // only in their line ending. So ignore the former and trim the latter, or this set could grow without
-            // limit.
+            // The log's limit on masked secrets also bounds `input.secrets`, provided that both count alike. So follow
+            // the log: ignore a blank secret, and trim line endings.
             Command::Mask(secret) if secret.trim().is_empty() => {}
             Command::Mask(secret) => {
                 self.input.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
@@ -286,6 +286,7 @@ impl StepSequencer {
         let is_timed_out = self.is_action_timed_out();
         let innermost = self.levels.len() - 1;
         let level = &mut self.levels[innermost];
+        // A composite action that is out of time skips its remaining steps. If none remain, it has not timed out.
         if is_timed_out && level.step().is_some() {
             level.time_out();
         }
