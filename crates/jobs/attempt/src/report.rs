@@ -68,7 +68,8 @@ pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Comma
 /// Returns None if a retry may succeed.
 fn outcome_if_permanent(error: &ProposeError, attempt: AttemptId) -> Option<ReportOutcome> {
     match error {
-        // This node was removed from the cluster, so its attempts are lost.
+        // This node was removed from the cluster, so its attempts are lost. The caller treats that like a refusal by the
+        // state machine.
         ProposeError::Denied { why } => Some(ReportOutcome::Refused(Refusal::WrongState {
             what: format!("attempt {attempt}"),
             state: format!("lost to this node ({why})"),

@@ -51,7 +51,7 @@ pub trait ContainerFeatures: Send + Sync {
 }
 
 /// What the loop over the orders remembers from one order to the next.
-struct RunState {
+struct LoopState {
     /// The end of the job's time, or of the grace period once it is stopping.
     deadline: Option<Deadline>,
     stopping: bool,
@@ -60,7 +60,7 @@ struct RunState {
     artifacts: DeclaredArtifacts,
 }
 
-impl RunState {
+impl LoopState {
     /// A job that is already stopping cannot be cancelled again.
     fn is_cancellable(&self) -> bool {
         !self.stopping
@@ -89,7 +89,7 @@ impl Job {
     /// Runs all orders. Returns whether the job succeeded. An error means that the spool or the control
     /// directory failed, or that an order is invalid.
     pub fn run(self: &Arc<Self>) -> io::Result<bool> {
-        let mut run_state = RunState {
+        let mut loop_state = LoopState {
             deadline: self.shared.deadline_after(self.plan.timeout_ms),
             stopping: false,
             detached: BTreeMap::new(),
@@ -97,18 +97,18 @@ impl Job {
         };
 
         for number in 1.. {
-            self.wait_for_order(number, &mut run_state)?;
+            self.wait_for_order(number, &mut loop_state)?;
             let order = self.take_order(number)?;
             let id = OrderId { number, step: order.step };
 
             match &order.work {
                 Work::Finish { success } => return Ok(*success),
-                Work::Join { detached, cancel } => self.join(id, *detached, *cancel, &mut run_state)?,
+                Work::Join { detached, cancel } => self.join(id, *detached, *cancel, &mut loop_state)?,
                 Work::Host | Work::Detach(_) => {
-                    self.execute(id, &order, &mut run_state)?;
+                    self.execute(id, &order, &mut loop_state)?;
                 }
                 Work::Run(run) => {
-                    let outcome = self.execute(id, &order, &mut run_state)?;
+                    let outcome = self.execute(id, &order, &mut loop_state)?;
                     // No `Finish` follows an order that the node has marked as the last.
                     if run.last && outcome != Outcome::Skipped {
                         return Ok(outcome == Outcome::Succeeded);
@@ -120,13 +120,14 @@ impl Job {
     }
 
     /// Waits until the node announces the order. Wakes up meanwhile if the job must start stopping.
-    fn wait_for_order(&self, number: u32, run_state: &mut RunState) -> io::Result<()> {
+    fn wait_for_order(&self, number: u32, loop_state: &mut LoopState) -> io::Result<()> {
         let is_announced = |state: &State| state.announced >= number;
         loop {
-            self.check_stopping(run_state)?;
+            self.check_stopping(loop_state)?;
 
-            let until = if run_state.stopping { None } else { run_state.deadline };
-            let cancellable = run_state.is_cancellable();
+            // The job's deadline and a cancel only matter here because they make the job start stopping.
+            let until = if loop_state.stopping { None } else { loop_state.deadline };
+            let cancellable = loop_state.is_cancellable();
             self.shared.wait(until, |state| is_announced(state) || (cancellable && state.cancelled));
             if is_announced(&self.shared.lock()) {
                 return Ok(());
@@ -144,29 +145,29 @@ impl Job {
     }
 
     /// Enters the stopping state and reports it in the spool, if the job was cancelled or timed out.
-    fn check_stopping(&self, run_state: &mut RunState) -> io::Result<()> {
-        if run_state.stopping {
+    fn check_stopping(&self, loop_state: &mut LoopState) -> io::Result<()> {
+        if loop_state.stopping {
             return Ok(());
         }
 
         let outcome = if self.shared.lock().cancelled {
             Outcome::Cancelled
-        } else if self.shared.has_passed(run_state.deadline) {
+        } else if self.shared.has_passed(loop_state.deadline) {
             Outcome::TimedOut
         } else {
             return Ok(());
         };
 
         // A limit of 0 would mean no limit.
-        run_state.deadline = self.shared.deadline_after(self.plan.grace_ms.max(1));
-        run_state.stopping = true;
+        loop_state.deadline = self.shared.deadline_after(self.plan.grace_ms.max(1));
+        loop_state.stopping = true;
         self.spool.append(0, FrameKind::Stopping { outcome })
     }
 
     /// Waits for the background process of the order `target`, or stops it if `cancel` is set. Reports its output
     /// and result as those of this order. Runs even after the job's deadline, because the output is still needed.
-    fn join(&self, id: OrderId, target: u32, cancel: bool, run_state: &mut RunState) -> io::Result<()> {
-        let Some(process) = run_state.detached.remove(&target) else {
+    fn join(&self, id: OrderId, target: u32, cancel: bool, loop_state: &mut LoopState) -> io::Result<()> {
+        let Some(process) = loop_state.detached.remove(&target) else {
             return Err(io::Error::other(format!("order {target} is not detached")));
         };
         self.shared.change(|state| state.to_cancel.extend(cancel.then_some(target)));
@@ -176,9 +177,9 @@ impl Job {
         // Copy the output that was held back while the process ran in the background.
         self.spool.release(target)?;
         let (exit, files, ended_ms) = process.join()?;
-        let end = self.collect_files(files, id.step, exit, run_state)?;
+        let end = self.collect_files(files, id.step, exit, loop_state)?;
 
-        self.check_stopping(run_state)?;
+        self.check_stopping(loop_state)?;
         self.spool.append_at(ended_ms, id.step, end.to_frame(id.number))
     }
 
@@ -187,10 +188,11 @@ impl Job {
         self: &Arc<Self>,
         id: OrderId,
         order: &Order,
-        run_state: &mut RunState,
+        loop_state: &mut LoopState,
     ) -> io::Result<Outcome> {
-        self.check_stopping(run_state)?;
-        let may_run = !run_state.stopping || (order.stopping && !self.shared.has_passed(run_state.deadline));
+        self.check_stopping(loop_state)?;
+        let may_use_grace_period = || order.stopping && !self.shared.has_passed(loop_state.deadline);
+        let may_run = !loop_state.stopping || may_use_grace_period();
         if !may_run {
             let skipped = OrderEnd::without_files(ProcessExit::without_process(Outcome::Skipped));
             self.spool.append(id.step, skipped.to_frame(id.number))?;
@@ -198,15 +200,15 @@ impl Job {
         }
 
         self.spool.append(id.step, FrameKind::OrderStarted { order: id.number })?;
-        let until = self.shared.earlier(self.shared.deadline_after(order.timeout_ms), run_state.deadline);
+        let until = self.shared.earlier(self.shared.deadline_after(order.timeout_ms), loop_state.deadline);
         let end = match &order.work {
-            Work::Run(run) => self.run_in_foreground(id, run, until, run_state)?,
-            Work::Detach(run) => self.start_in_background(id, run, order.timeout_ms, run_state)?,
+            Work::Run(run) => self.run_in_foreground(id, run, until, loop_state)?,
+            Work::Detach(run) => self.start_in_background(id, run, order.timeout_ms, loop_state)?,
             // Only `Work::Host` gets here: a step that the node performs itself.
-            _ => self.wait_for_node_step(id.number, until, run_state),
+            _ => self.wait_for_node_step(id.number, until, loop_state),
         };
 
-        self.check_stopping(run_state)?;
+        self.check_stopping(loop_state)?;
         self.spool.append(id.step, end.to_frame(id.number))?;
         Ok(end.exit.outcome)
     }
@@ -216,11 +218,11 @@ impl Job {
         id: OrderId,
         run: &Run,
         until: Option<Deadline>,
-        run_state: &mut RunState,
+        loop_state: &mut LoopState,
     ) -> io::Result<OrderEnd> {
-        let files = self.create_files(id, run, run_state)?;
-        let exit = self.process(id, run, files.as_ref(), until, run_state.is_cancellable())?;
-        self.collect_files(files, id.step, exit, run_state)
+        let files = self.create_files(id, run, loop_state)?;
+        let exit = self.process(id, run, files.as_ref(), until, loop_state.is_cancellable())?;
+        self.collect_files(files, id.step, exit, loop_state)
     }
 
     /// The order succeeds at once. The process's own result is reported when it is joined.
@@ -229,30 +231,30 @@ impl Job {
         id: OrderId,
         run: &Run,
         timeout_ms: u64,
-        run_state: &mut RunState,
+        loop_state: &mut LoopState,
     ) -> io::Result<OrderEnd> {
-        let files = self.create_files(id, run, run_state)?;
-        let cancellable = run_state.is_cancellable();
+        let files = self.create_files(id, run, loop_state)?;
+        let cancellable = loop_state.is_cancellable();
         let process = DetachedProcess::start(
             self,
             id,
             run.clone(),
             files,
             timeout_ms,
-            run_state.deadline,
+            loop_state.deadline,
             cancellable,
         )?;
-        run_state.detached.insert(id.number, process);
+        loop_state.detached.insert(id.number, process);
 
         Ok(OrderEnd::without_files(ProcessExit::without_process(Outcome::Succeeded)))
     }
 
     /// Waits while the node performs a step itself, such as a built-in action.
-    fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> OrderEnd {
+    fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, loop_state: &LoopState) -> OrderEnd {
         // `state.host` has the last order that the node has performed itself, and its exit code.
         let exit_code =
             |state: &State| state.host.filter(|(order, _)| *order == number).map(|(_, code)| code);
-        let is_cancelled = |state: &State| run_state.is_cancellable() && state.cancelled;
+        let is_cancelled = |state: &State| loop_state.is_cancellable() && state.cancelled;
         self.shared.wait(until, |state| exit_code(state).is_some() || is_cancelled(state));
 
         let state = self.shared.lock();
@@ -264,11 +266,11 @@ impl Job {
     }
 
     /// Creates the files that a step can write, such as `GITHUB_OUTPUT`, if its order asks for them.
-    fn create_files(&self, id: OrderId, run: &Run, run_state: &RunState) -> io::Result<Option<StepFiles>> {
+    fn create_files(&self, id: OrderId, run: &Run, loop_state: &LoopState) -> io::Result<Option<StepFiles>> {
         if !run.files {
             return Ok(None);
         }
-        StepFiles::create(&self.control, id.number, &run_state.artifacts).map(Some)
+        StepFiles::create(&self.control, id.number, &loop_state.artifacts).map(Some)
     }
 
     /// Copies what a step wrote to its files into the spool. An invalid entry in `GITHUB_ARTIFACTS` fails the step.
@@ -277,12 +279,12 @@ impl Job {
         files: Option<StepFiles>,
         step: u16,
         mut exit: ProcessExit,
-        run_state: &mut RunState,
+        loop_state: &mut LoopState,
     ) -> io::Result<OrderEnd> {
         let Some(files) = files else { return Ok(OrderEnd::without_files(exit)) };
 
         let declared = files.read_artifacts();
-        if let Err(error) = run_state.artifacts.add(declared.as_deref(), self.plan.workspace.as_ref()) {
+        if let Err(error) = loop_state.artifacts.add(declared.as_deref(), self.plan.workspace.as_ref()) {
             let message = format!("troupe: GITHUB_ARTIFACTS: {error}\n");
             self.spool.append(step, FrameKind::Stderr(message.into_bytes()))?;
             if exit.outcome == Outcome::Succeeded {

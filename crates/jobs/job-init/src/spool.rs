@@ -85,8 +85,8 @@ impl Spool {
         let Some(backlog) = &self.backlog else { return };
         backlog.admit_last_output();
 
-        // Another thread may be in `release`, and would fill that room with held output. It holds the writer's lock
-        // meanwhile, so wait for the lock, and then make room again.
+        // Another thread may be in `release`, where it fills the new room with held output. So wait until that thread
+        // gives up the writer's lock, and then make room again.
         let _no_writer = self.lock();
         backlog.admit_last_output();
     }
@@ -123,11 +123,10 @@ impl Spool {
 
         if let Some(held) = writer.held.get_mut(&order) {
             let Some(frames) = held.admit(step, kind) else { return Ok(()) };
-            // Treat a failed write as a failure of the spool itself. The held file is copied to the spool later,
-            // where a partial frame would make the rest unreadable. `writer.write` writes nothing here, and only
-            // records the error.
             let written = held.file.write_all(&frames);
-            return writer.write(|_| written);
+            // A failed write is a failure of the spool itself. The held file is copied to the spool later, where a
+            // partial frame would make the rest unreadable.
+            return writer.remember_failure(written);
         }
 
         if writer.current_order != Some(order) {
@@ -206,6 +205,11 @@ impl Writer {
         let written = write(&mut self.file);
         self.failed = written.as_ref().err().map(|error| error.raw_os_error().unwrap_or_default());
         written
+    }
+
+    /// Treats the result of a write to another file like that of a write to the spool.
+    fn remember_failure(&mut self, written: io::Result<()>) -> io::Result<()> {
+        self.write(|_| written)
     }
 }
 

@@ -69,6 +69,11 @@ impl PermitWriter {
         *self.permit.paused.lock()
     }
 
+    /// Writes the permit again. Logs a warning if that fails.
+    pub(crate) async fn rewrite(&self) {
+        self.set_paused_total(self.paused_total()).await;
+    }
+
     /// Sets the total paused time and writes it to the permit. Logs a warning if that fails.
     pub(crate) async fn set_paused_total(&self, total: Duration) {
         *self.permit.paused.lock() = total;

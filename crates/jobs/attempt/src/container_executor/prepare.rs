@@ -6,6 +6,7 @@
 //! - The *permit* is a file that tells the init until when the job may run without contact to its node.
 //! - A *snapshot* is an image with the result of the job's set-up steps. A *builder* is an attempt that creates one.
 //! - The *runner image* is the image that the cluster builds for jobs that name none.
+//! - The *tool volume* keeps the tools that actions install, for the repository's later jobs.
 //! - A *pin* keeps an image from being evicted for as long as it is held.
 
 use std::collections::BTreeSet;
@@ -44,10 +45,11 @@ pub(super) async fn prepare<'m>(
     let credentials = running.inputs.containers.credentials.clone();
     let mut pins = vec![executor.pinned_images.pin(&requested_name)];
     let requested = ImageSource { executor, name: &requested_name, credentials: credentials.as_ref() };
+
     let deadline = Instant::now() + running.time_limit();
     let activity = format!("pulling image {requested_name}");
     // The name that was pulled differs from the requested one for a runner image. It also differs for a rebuild,
-    // which repeats an earlier job and gets exactly the image that this job had.
+    // which repeats an earlier job with exactly the earlier job's image.
     let pulled_name = running.pull(requested, JOB_CONTAINER, deadline, &activity).await?;
     let image = ImageSource { name: &pulled_name, ..requested };
     pins.push(executor.pinned_images.pin(&pulled_name));
@@ -59,7 +61,7 @@ pub(super) async fn prepare<'m>(
 
     let snapshot = Box::pin(snapshot_lookup::decide(machine, running)).await?;
     pins.extend(snapshot.as_ref().map(|name| executor.pinned_images.pin(name)));
-    let looked_up_snapshot = running.log.driver().is_some_and(|driver| driver.setup.is_some());
+    let looked_up_snapshot = running.log.driver().is_some_and(|step_driver| step_driver.setup.is_some());
     running.stopwatch.lap(if looked_up_snapshot { Phase::Snapshot } else { Phase::Image });
 
     let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
@@ -117,6 +119,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
             folder.create(&directories)?;
         }
         if is_builder {
+            // This file makes the init trace the steps.
             directories.create_trace()?;
         }
         Ok(())
@@ -135,8 +138,8 @@ async fn adapt_to_image(
 ) -> Result<(), AttemptError> {
     let executor = &*machine.executor;
     // A node that runs jobs as plain processes has no images.
-    let Some(sidecars) = executor.engine.sidecars() else { return Ok(()) };
-    let identity = running.retry_engine(|| image.with_repull(|| sidecars.identify_image(image.name))).await?;
+    let Some(engine) = executor.engine.sidecars() else { return Ok(()) };
+    let identity = running.retry_engine(|| image.with_repull(|| engine.identify_image(image.name))).await?;
 
     running.inputs.containers.extras.is_runner_image = identity.is_runner;
     if let Some(owner) = job_image::expected_owner(executor, running, &identity) {
@@ -153,9 +156,9 @@ async fn adapt_to_image(
 /// Writes the order for the first step before the container starts, so that the step need not wait for the node.
 async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
     if let Some(tokens) = &running.inputs.forge_tokens {
-        // The job keeps all tokens that it has had, so a second one means that the first was replaced.
+        // `texts` has every `github.token` that the job has had, so a second one means that the first was replaced.
         let was_renewed = tokens.texts().nth(1).is_some();
-        // This order would carry a stale `github.token`. The node sends it after the start instead, with a fresh one.
+        // Write no order with a stale token. The node sends the order after the start instead, with a fresh token.
         if tokens.is_expiring() || was_renewed {
             return Ok(());
         }

@@ -41,23 +41,25 @@ impl PreparedMachine for PreparedContainer<'_> {
     fn start<'r>(
         self: Box<Self>,
         running: &'r mut RunningAttempt,
-        waited: Duration,
+        paused_for: Duration,
     ) -> BoxFuture<'r, Result<(), AttemptError>>
     where
         Self: 'r,
     {
         async move {
             let machine = self.machine;
-            // `waited` is how long the run was paused after the preparation. That time does not count.
-            let id = match self.start_containers(running, self.deadline + waited).await {
+            // The time for which the run was paused after the preparation does not count.
+            let deadline = self.deadline + paused_for;
+            let id = match self.start_containers(running, deadline).await {
                 Ok(id) => id,
-                // The memory guard stops containers that use spare memory when the node needs it back. If it has done
-                // that, its reason is the real cause.
+                // The memory guard stops containers that use spare memory when the node needs it back. If the guard has
+                // stopped this job's containers, report the guard's reason instead of the error that followed.
                 Err(error) => return Err(machine.memory_guard.finish().map_or(error, AttemptError::job)),
             };
             machine.container.get_or_init(|| id);
 
-            // Ask for the next warm container only now. Otherwise both starts could try to create the slot's network.
+            // Ask for warm containers for the next jobs only now. Otherwise a warm container and this one could both try
+            // to create the slot's network.
             machine.executor.warm.expect_next(running.task.attempt.job, machine.template.get());
 
             if self.keeps_tools {
@@ -92,7 +94,7 @@ impl PreparedContainer<'_> {
 
         services::start(executor, running, deadline).await?;
         docker_server::write_settings(executor, running).await?;
-        let engine = job_engine::start(executor, running, deadline, mounts::temp(self.machine)).await?;
+        let own_engine = job_engine::start(executor, running, deadline, mounts::temp(self.machine)).await?;
         running.stopwatch.lap(Phase::Services);
 
         let image_name = running.inputs.image.clone();
@@ -100,7 +102,7 @@ impl PreparedContainer<'_> {
         let image = ImageSource { executor, name: &image_name, credentials: credentials.as_ref() };
         running.record_image(image, JOB_CONTAINER).await?;
 
-        let spec = self.container_spec(running, engine);
+        let spec = self.container_spec(running, own_engine);
         if let Some(id) = Box::pin(claim_warm(self.machine, running, &spec)).await? {
             return Ok(id);
         }
@@ -108,8 +110,8 @@ impl PreparedContainer<'_> {
         running.retry_engine(|| image.with_repull(start_new)).await
     }
 
-    /// `engine` is the container of the job's own Docker engine, if it has one.
-    fn container_spec(&self, running: &RunningAttempt, engine: Option<ContainerId>) -> ContainerSpec {
+    /// `own_engine` is the container of the job's own Docker engine, if it has one.
+    fn container_spec(&self, running: &RunningAttempt, own_engine: Option<ContainerId>) -> ContainerSpec {
         let RunningAttempt { node, task, inputs, directories, .. } = running;
 
         let mut mounts = vec![directories.permit_mount(), directories.event_mount()];
@@ -121,8 +123,9 @@ impl PreparedContainer<'_> {
         mounts.extend(inputs.containers.folders.iter().map(|folder| folder.mount(directories)));
         mounts.extend(inputs.visible_mirror().map(|repo| mounts::git_objects(node, repo)));
         mounts.extend(self.action_mounts.iter().cloned());
-        mounts.extend(engine.is_some().then(|| mounts::docker_socket(directories)));
-        // The folder of the cache and artifact services also holds the list of forwarded ports.
+        mounts.extend(own_engine.is_some().then(|| mounts::docker_socket(directories)));
+
+        // The toolkit folder belongs to the cache and artifact services. It also holds the list of forwarded ports.
         let has_forwards = inputs.containers.has_services() && inputs.containers.is_on_host;
         mounts.extend((inputs.has_toolkit || has_forwards).then(|| mounts::toolkit(directories)));
 
@@ -138,7 +141,7 @@ impl PreparedContainer<'_> {
             resources: inputs.containers.resources,
             pids: node.options.pids,
             slot: task.slot,
-            engine,
+            engine: own_engine,
             extras: inputs.containers.extras.clone(),
             lease: container_lease(task),
         }
@@ -162,8 +165,8 @@ async fn claim_warm(
     let claimed = warm.claim(template, spec, &running.directories).await.map_err(AttemptError::node)?;
 
     // The permit is the file that says until when the job may run. Claiming a container replaces that file, so a
-    // renewal in the meantime may have gone to the old one. Setting the paused time to its own value writes it again.
-    running.permits.set_paused_total(running.permits.paused_total()).await;
+    // renewal in the meantime may have gone to the old one.
+    running.permits.rewrite().await;
 
     let Some((id, first_process)) = claimed else { return Ok(None) };
     // Tell the container's init, which has been waiting, that it has a job now.

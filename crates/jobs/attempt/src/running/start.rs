@@ -29,6 +29,7 @@ pub(super) async fn start_machine(
     if running.task.adopted
         && let Some(state) = machine.adopt(running).await?
     {
+        // Attribute the job's connections to the step that is still running.
         running.network.begin_step(last_started_step(running));
         return Ok(state);
     }
@@ -67,14 +68,15 @@ pub(super) async fn start_machine(
 
 /// Returns the index of the last step that has started, or 0 if none has.
 fn last_started_step(running: &RunningAttempt) -> u16 {
-    let Some(driver) = running.log.driver() else { return 0 };
+    let Some(step_driver) = running.log.driver() else { return 0 };
     let has_started = |step: &StepResult| step.started_at.0 > 0;
-    driver.progress.steps.iter().rposition(has_started).unwrap_or(0) as u16
+    step_driver.progress.steps.iter().rposition(has_started).unwrap_or(0) as u16
 }
 
 /// Fails if the first step cannot be evaluated. Such a job needs no machine.
 fn check_first_step(running: &RunningAttempt) -> Result<(), AttemptError> {
-    match running.log.driver().and_then(|driver| driver.end.as_ref()) {
+    // No step has run yet. If the job has failed already, an evaluation is the cause.
+    match running.log.driver().and_then(|step_driver| step_driver.end.as_ref()) {
         Some(end) if end.outcome == Outcome::Failed => Err(AttemptError::job(end.reason.clone())),
         _ => Ok(()),
     }
@@ -89,8 +91,8 @@ async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
-/// If the run is a trial, which builds somebody's local changes, puts its commit into this node's mirror of the
-/// repository. Checkouts then find it like any other commit.
+/// Puts a trial's commit into this node's mirror of the repository, where checkouts find it like any other commit. A
+/// *trial* builds somebody's local changes. For any other run, this does nothing.
 async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
     let RunningAttempt { node, inputs, .. } = running;
     let Some((repo_id, repo)) = &inputs.repo else { return Ok(()) };

@@ -65,15 +65,14 @@ impl Engine {
         };
 
         let body = body::job_container(spec, &self.init, network)?;
-        let container =
-            match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await {
-                // The rest of the planted bug. An earlier attempt's container has the name, so `create_or_adopt`
-                // fails with a name conflict, which is classified as `Unreachable`. The bug uses that container
-                // anyway.
-                Err(Error::Unreachable(_)) if has_planted_bug => return Ok(ContainerId(name)),
-                created => created?,
-            };
+        let created = self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await;
+        // With the planted bug, an earlier attempt's container has the name. The conflict is reported as `Unreachable`,
+        // and the bug then uses the earlier container.
+        if has_planted_bug && matches!(created, Err(Error::Unreachable(_))) {
+            return Ok(ContainerId(name));
+        }
 
+        let container = created?;
         if !container.was_started {
             // Tests can crash or stall the node here, between creation and start.
             faults::at(Point::Created).await;
