@@ -33,7 +33,6 @@ impl ClusterStorage {
     /// the result, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, report: AttemptReport) -> Command {
         let Some(mut blobs) = self.blobs_to_wait_for(&report) else {
-            // The report need not wait for anything, not even for the sealing of the log.
             return Command::Report(report);
         };
         let mut failures = BTreeSet::new();
@@ -102,8 +101,8 @@ impl ClusterStorage {
 
     /// Returns the blobs of an attempt's artifacts and caches, which need their copies before the report is sent.
     ///
-    /// None if the report goes at once. On a peer, that includes an attempt that already has an outcome, for example
-    /// because it was declared lost. The peer then seals the log later.
+    /// Returns None if the report waits for nothing, not even for the sealing of the log. On a peer, one such case
+    /// is an attempt that has an outcome already, as after it was declared lost. The peer seals the log later.
     fn blobs_to_wait_for(&self, report: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: reported_files, .. } = &report.what else { return None };

@@ -2,7 +2,7 @@
 //!
 //! A log is a sequence of frames. An *output offset* counts only the bytes that the job printed, while a *file
 //! position* also counts the frames' headers. An index sums up the file in blocks, so that a reader who
-//! wants only a part of the log can skip the other blocks.
+//! wants only a part of the log can skip the other blocks. A block's `stored` is its range of file positions.
 //!
 //! A *selection* says which part a reader wants: from which output offset, of which step, and since which time. To
 //! *follow* a log is to keep reading while it grows.
@@ -75,7 +75,7 @@ impl LogStore {
     pub async fn frames(&self, attempt: AttemptId, selection: Selection) -> io::Result<ByteStream> {
         let reader = Reader::open(self, attempt, selection).await?;
 
-        let frames = async_stream::try_stream! {
+        let stream = async_stream::try_stream! {
             let mut reader = reader.catch_up().await?;
             while !reader.pending_ranges.is_empty() {
                 let frames;
@@ -83,7 +83,7 @@ impl LogStore {
                 yield frames.into();
             }
         };
-        Ok(frames.boxed())
+        Ok(stream.boxed())
     }
 
     /// Like [`LogStore::frames`], but keeps streaming until the log has no writer and `expects_writer`
@@ -97,7 +97,7 @@ impl LogStore {
         let store = self.clone();
         let mut reader = Reader::open(self, attempt, selection).await?;
 
-        let frames = async_stream::try_stream! {
+        let stream = async_stream::try_stream! {
             loop {
                 // Check for a writer before reading, so that the final read includes everything that was
                 // written.
@@ -122,7 +122,7 @@ impl LogStore {
                 }
             }
         };
-        Ok(frames.boxed())
+        Ok(stream.boxed())
     }
 
     /// Returns the output offset at which the last `lines` lines of a selection begin.
@@ -170,8 +170,8 @@ struct Reader {
     cursor: Cursor,
     /// The byte ranges of the file that are still to be read.
     pending_ranges: VecDeque<Range<u64>>,
-    /// The file position after the last pending range.
-    end: u64,
+    /// Everything before this file position is pending, or has been read or skipped.
+    queued_end: u64,
     /// The writer has reported that all frames before this position are complete. 0 if the log has no writer.
     committed_end: u64,
 }
@@ -188,7 +188,7 @@ impl Reader {
             file,
             cursor,
             pending_ranges: VecDeque::new(),
-            end: 0,
+            queued_end: 0,
             committed_end: 0,
         })
     }
@@ -231,20 +231,20 @@ impl Reader {
             let size = self.size()?;
 
             // The index is worth building only for the first read of a part of a large log.
-            let is_first_read = self.end == 0;
+            let is_first_read = self.queued_end == 0;
             let wants_whole_log = selection == Selection::default();
             if is_first_read && !wants_whole_log && size > BLOCK_BYTES {
                 for block in self.blocks()? {
-                    self.end = block.stored.end;
+                    self.queued_end = block.stored.end;
                     if block.may_overlap(&selection) {
                         self.pending_ranges.push_back(block.stored);
                     }
                 }
             }
 
-            if size > self.end {
-                self.pending_ranges.push_back(self.end..size);
-                self.end = size;
+            if size > self.queued_end {
+                self.pending_ranges.push_back(self.queued_end..size);
+                self.queued_end = size;
             }
             Ok(self)
         })
@@ -254,7 +254,7 @@ impl Reader {
     /// Reads from the first pending range, and returns the selected frames in their encoded form.
     async fn read_next(mut self) -> io::Result<(Self, Vec<u8>)> {
         blocking(move || {
-            let range = self.pending_ranges.pop_front().unwrap_or(self.end..self.end);
+            let range = self.pending_ranges.pop_front().unwrap_or(self.queued_end..self.queued_end);
             let mut frames = Vec::new();
             let bytes_read = read_frames(&self.file, range.clone(), |frame| {
                 self.cursor.select(frame, &mut frames);
@@ -281,7 +281,7 @@ impl Reader {
             return Err(damaged_frame());
         }
 
-        self.end = position;
+        self.queued_end = position;
         Ok(())
     }
 }

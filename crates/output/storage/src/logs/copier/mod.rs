@@ -9,8 +9,8 @@
 //! continue. The job can write to its spool directly, so both the output size and the number of events are
 //! capped. Output over the limit is dropped, and a *drop marker* in the log says how much.
 //!
-//! A *batch* collects encoded log frames in memory, together with the progress that they stand for. Neither counts
-//! until `commit` has written the batch.
+//! A *batch* collects encoded log frames in memory, together with the progress that they stand for. The copier takes
+//! over that progress only once `commit` has written the frames.
 
 mod batch;
 mod open;
@@ -54,17 +54,17 @@ pub struct PumpResult {
 #[derive(Debug, Clone, Copy, Default)]
 struct CopyProgress {
     /// Spool bytes read so far, including any that the secret filter is still holding back.
-    read: u64,
+    spool_read: u64,
     /// Spool bytes read and fully processed.
-    spool: u64,
+    spool_processed: u64,
     /// The spool position last recorded on disk, from which copying resumes after a restart.
-    recorded: u64,
+    spool_recorded: u64,
     /// Output bytes in the log.
-    output: u64,
+    output_bytes: u64,
     /// Size of the log in bytes.
-    file: u64,
+    log_bytes: u64,
     /// Output bytes dropped since the last marker frame was written.
-    dropped: u64,
+    dropped_bytes: u64,
     /// Whether the log already contains a marker for dropped output.
     has_drop_marker: bool,
     /// Number of events received from the container's init process.
@@ -115,7 +115,7 @@ impl SpoolCopier {
 
     #[must_use]
     pub fn output_bytes(&self) -> u64 {
-        self.progress.output
+        self.progress.output_bytes
     }
 
     /// Copies new data from the spool, at most about one MiB. Valid data before an invalid frame is copied
@@ -126,21 +126,21 @@ impl SpoolCopier {
     /// [`Error::Unmasked`] once the job has exceeded the limits for masking.
     pub fn pump(&mut self) -> Result<PumpResult, Error> {
         self.check_masking()?;
-        let bytes = self.spool.read(self.progress.read)?;
+        let bytes = self.spool.read(self.progress.spool_read)?;
 
         let mut batch = Batch::new(self.progress);
         let mut events = Vec::new();
-        let mut used = 0;
+        let mut decoded_bytes = 0;
         loop {
-            let (mut frame, length) = match self.decode_frame(&bytes[used..], &batch.progress) {
+            let (mut frame, length) = match self.decode_frame(&bytes[decoded_bytes..], &batch.progress) {
                 Ok(Some(decoded)) => decoded,
                 Ok(None) => break,
-                Err(error) if used == 0 => return Err(error),
+                Err(error) if decoded_bytes == 0 => return Err(error),
                 // Copy the valid frames first. The next call starts at this frame, and reports the error.
                 Err(_) => break,
             };
-            used += length;
-            batch.progress.read += length as u64;
+            decoded_bytes += length;
+            batch.progress.spool_read += length as u64;
             frame.at_ms = (self.correct_time)(Timestamp(frame.at_ms)).0;
 
             let at = Timestamp(frame.at_ms);
@@ -161,12 +161,12 @@ impl SpoolCopier {
             }
         }
 
-        let progressed = used > 0;
+        let progressed = decoded_bytes > 0;
         if progressed {
             self.record_commands(&mut batch, &mut events)?;
             self.commit(&mut batch)?;
-            // A restart resumes at `recorded`, so the spool's disk space before that position can be freed.
-            self.spool.free(self.progress.recorded);
+            // A restart resumes at `spool_recorded`, so the spool's disk space before that position can be freed.
+            self.spool.free(self.progress.spool_recorded);
         }
         Ok(PumpResult { events, progressed })
     }
@@ -180,7 +180,7 @@ impl SpoolCopier {
         stream: Stream,
         bytes: Vec<u8>,
     ) -> Result<(), Error> {
-        let piece = Piece { at, step, stream, spool_end: batch.progress.read, bytes };
+        let piece = Piece { at, step, stream, spool_end: batch.progress.spool_read, bytes };
         let Some(filter) = &mut self.filter else {
             self.encode_group(batch, vec![piece]);
             return Ok(());
@@ -204,8 +204,10 @@ impl SpoolCopier {
         frame: wire::Frame,
         events: &mut Vec<Event>,
     ) -> Result<(), Error> {
-        let held_back =
-            self.filter.as_mut().and_then(|filter| filter.flush(batch.progress.read, &mut batch.commands));
+        let held_back = self
+            .filter
+            .as_mut()
+            .and_then(|filter| filter.flush(batch.progress.spool_read, &mut batch.commands));
         self.check_masking()?;
         if is_order_end(&frame.kind)
             && let Some(filter) = &mut self.filter
@@ -222,13 +224,13 @@ impl SpoolCopier {
         self.commit(batch)?;
 
         let progress = &mut batch.progress;
-        progress.spool = progress.read;
+        progress.spool_processed = progress.spool_read;
         if !is_file_chunk(&frame.kind) {
             progress.events += 1;
         }
-        self.record_events(vec![(progress.spool, Event::InitFrame(frame))], events)?;
+        self.record_events(vec![(progress.spool_processed, Event::InitFrame(frame))], events)?;
 
-        progress.recorded = progress.spool;
+        progress.spool_recorded = progress.spool_processed;
         self.progress = *progress;
         Ok(())
     }
@@ -275,7 +277,7 @@ impl SpoolCopier {
     /// # Errors
     /// [`Error::Io`] if the write fails, or [`Error::BadSpool`] if the replay log is full.
     pub fn record_node_data(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
-        self.record_events(vec![(self.progress.spool, Event::NodeData(bytes))], &mut Vec::new())
+        self.record_events(vec![(self.progress.spool_processed, Event::NodeData(bytes))], &mut Vec::new())
     }
 
     /// Decodes the next spool frame and returns it with its length. None if the frame is incomplete. Fails if
@@ -394,7 +396,7 @@ impl SpoolCopier {
                 self.remove_partial_frame();
                 return Err(self.log_error("write", source));
             }
-            self.written.send_modify(|written| written.file_bytes = batch.progress.file);
+            self.written.send_modify(|written| written.file_bytes = batch.progress.log_bytes);
             batch.frames.clear();
         }
 
@@ -404,7 +406,7 @@ impl SpoolCopier {
 
     /// Undoes a failed write, because a partial frame would make everything after it unreadable.
     fn remove_partial_frame(&self) {
-        if let Err(error) = self.log.set_len(self.progress.file) {
+        if let Err(error) = self.log.set_len(self.progress.log_bytes) {
             tracing::warn!(path = %self.log_path.display(), %error, "cannot remove a partial frame from a log");
         }
     }

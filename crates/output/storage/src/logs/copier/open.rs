@@ -42,10 +42,11 @@ impl SpoolCopier {
             Content::Dropped(_) => {}
             _ => (within, step_markers) = ([false; 2], step_markers + 1),
         })?;
-        written.send_modify(|written| written.file_bytes = progress.file);
+        written.send_modify(|written| written.file_bytes = progress.log_bytes);
         let (replay_log, events, resume_at) =
-            ReplayLog::open(&replay_log_path, progress.spool).map_err(failed)?;
-        (progress.read, progress.spool, progress.recorded) = (resume_at, resume_at, resume_at);
+            ReplayLog::open(&replay_log_path, progress.spool_processed).map_err(failed)?;
+        (progress.spool_read, progress.spool_processed, progress.spool_recorded) =
+            (resume_at, resume_at, resume_at);
         let mut copier = Self {
             log,
             log_path,
@@ -102,7 +103,7 @@ fn replay(
     let mut group = Vec::new();
     let mut whole = 0;
     loop {
-        let filled = fill(log, &mut bytes, progress.file).map_err(failed("read"))?;
+        let filled = fill(log, &mut bytes, progress.log_bytes).map_err(failed("read"))?;
         let mut used = 0;
         while let Some((frame, len)) = Frame::decode(&bytes[used..filled]) {
             used += len;
@@ -111,11 +112,11 @@ fn replay(
             if continues {
                 continue;
             }
-            whole = progress.file + used as u64;
+            whole = progress.log_bytes + used as u64;
             for frame in group.drain(..) {
                 last = (frame.at, frame.step);
-                progress.output += frame.output_len();
-                progress.spool = frame.spool_end & !GROUP_CONTINUES;
+                progress.output_bytes += frame.output_len();
+                progress.spool_processed = frame.spool_end & !GROUP_CONTINUES;
                 progress.has_drop_marker |= matches!(frame.content, Content::Dropped(_));
                 seen(&frame);
             }
@@ -126,9 +127,9 @@ fn replay(
             }
             break;
         }
-        progress.file += used as u64;
+        progress.log_bytes += used as u64;
     }
-    progress.file = whole;
+    progress.log_bytes = whole;
     log.set_len(whole).map_err(failed("truncate"))?;
     Ok(last)
 }
