@@ -123,7 +123,8 @@ async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
     let mut parts = parts(&copy, &bench, dir.path(), 1);
     fs::write(dir.path().join("key"), "ab".repeat(32)).unwrap();
     let vault = secrets::Vault::read(&dir.path().join("key")).unwrap();
-    (parts.runner.vault, parts.runner.facts.version) = (vault.clone(), "0.2.0".to_owned());
+    parts.runner.vault = vault.clone();
+    parts.runner.facts.version = "0.2.0".to_owned();
     copy.apply(Command::RegisterNode(NodeRegistration { boot: BootId(0), ..parts.runner.facts.clone() }));
     copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let node = root::start(parts).await.unwrap();
@@ -149,7 +150,8 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
         shelves.add(node, Arc::clone(&copy) as _, dir, LogStore::new(dir.join("attempts"), 0))
     };
     parts.runner.storage = add(ME, dir.path());
-    (parts.runner.facts.version, parts.runner.facts.capacity.slots) = ("0.2.0".to_owned(), 1);
+    parts.runner.facts.version = "0.2.0".to_owned();
+    parts.runner.facts.capacity.slots = 1;
     let other = NodeRegistration {
         node: NodeId(ME.0 + 1),
         name: "n2".parse().unwrap(),

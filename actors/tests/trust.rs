@@ -111,7 +111,8 @@ impl History {
             event.base_ref = self.pick(&REFS[..3]).to_owned();
         }
         if event.kind.builds_pull_request() {
-            (event.git_ref, event.from_fork) = ("refs/pull/1/head".to_owned(), self.random.random_bool(0.3));
+            event.git_ref = "refs/pull/1/head".to_owned();
+            event.from_fork = self.random.random_bool(0.3);
             let merged =
                 Merge { git_ref: event.base_ref.clone(), commit: String::new(), object: String::new() };
             event.merge = self.random.random_bool(0.3).then(|| Arc::new(merged)).into();

@@ -198,7 +198,8 @@ async fn slow_requests_time_out_even_if_bytes_keep_arriving() {
     assert!(defaults.header_timeout_ms <= 10_000 && defaults.body_timeout_ms <= 10_000);
     // The timeouts also apply to the ordinary requests here, so they leave room for a busy machine.
     let node = Alone::with(|config| {
-        (config.http.header_timeout_ms, config.http.body_timeout_ms) = (5_000, 5_000);
+        config.http.header_timeout_ms = 5_000;
+        config.http.body_timeout_ms = 5_000;
     })
     .await;
     node.add_repo("demo").await;

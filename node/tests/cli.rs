@@ -172,7 +172,8 @@ async fn untrusted_text_cannot_control_the_terminal() {
     let nasty = "x\u{1b}]0;owned\u{7}\u{202e}y";
     let server = StandIn::start(move |line, _| {
         let mut shown = run(&[("failed", 1)]);
-        (shown["title"], shown["name"]) = (json!(nasty), json!(nasty));
+        shown["title"] = json!(nasty);
+        shown["name"] = json!(nasty);
         shown["jobs"][0]["key"] = json!(nasty);
         match line.rsplit('/').next().unwrap() {
             "runs?limit=50" => ok(&json!({ "items": [shown], "next": null })),

@@ -129,8 +129,8 @@ async fn logs_command_prints_the_reason_after_a_failed_job() {
 async fn workflow_errors_are_shown_line_by_line() {
     let server = StandIn::start(|line, _| {
         let mut broken = run(&[]);
-        (broken["outcome"], broken["error"]) =
-            (json!("failed"), json!("a.yml:1:2: bad\na.yml:3:4: w\u{1b}orse"));
+        broken["outcome"] = json!("failed");
+        broken["error"] = json!("a.yml:1:2: bad\na.yml:3:4: w\u{1b}orse");
         match line.rsplit('/').next().unwrap() {
             "events" => run_events(&[broken]),
             _ => ok(&broken),

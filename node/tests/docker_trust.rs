@@ -97,13 +97,15 @@ async fn try_every_cell(role: Role) {
         MockForge::with_github_app("app", "team", json!({ "contents": "write", "metadata": "read" }))
             .unwrap();
     let team = Team::with_jobs_on(role, FIRST, |config| {
-        (config.node.slots, config.runner.executor) = (1, Executor::Docker);
+        config.node.slots = 1;
+        config.runner.executor = Executor::Docker;
         config.runner.default_image = "troupe/busybox:local".to_owned();
         config.runner.engine_image = "troupe/engine:local".to_owned();
         config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
         config.identity.issuer = "https://ci.example.com".to_owned();
         config.actions.node_directory = dir.path().to_owned();
-        (config.github_app.id, config.github_app.key_file) = ("app".to_owned(), key);
+        config.github_app.id = "app".to_owned();
+        config.github_app.key_file = key;
         config.github_app.api_url = github.api_url();
         config
             .node

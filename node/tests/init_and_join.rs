@@ -227,9 +227,10 @@ jobs:
     let git = fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap();
     let mut machine = Machine::new(5);
     let node = Alone::with(|config| {
-        (config.cluster.ca_key, config.cluster.manages_keys) =
-            (config.cluster.ca.with_file_name("ca-key.pem"), true);
-        (config.node.slots, config.node.labels) = (1, vec!["peer".to_owned()]);
+        config.cluster.ca_key = config.cluster.ca.with_file_name("ca-key.pem");
+        config.cluster.manages_keys = true;
+        config.node.slots = 1;
+        config.node.labels = vec!["peer".to_owned()];
     })
     .await;
     let join = async |right| {

@@ -209,7 +209,9 @@ async fn shell_needs_a_developer_and_for_guarded_secrets_a_maintainer() {
     );
     let team = Team::start(&workflow, |config| {
         configure(config);
-        (config.node.slots, config.node.cpu_millis, config.node.memory_mib) = (3, 16_000, 32_000);
+        config.node.slots = 3;
+        config.node.cpu_millis = 16_000;
+        config.node.memory_mib = 32_000;
     })
     .await;
     let secret = json!({ "value": "only-main", "limits": { "refs": ["main"] } });

@@ -36,7 +36,8 @@ async fn job_gets_a_token_of_its_own_which_ends_with_it() {
     let github = MockForge::with_github_app(APP, "demo", granted).unwrap();
     let node = Alone::with(|config| {
         config.node.slots = 1;
-        (config.github_app.id, config.github_app.key_file) = (APP.to_owned(), key.clone());
+        config.github_app.id = APP.to_owned();
+        config.github_app.key_file = key.clone();
         config.github_app.api_url = github.api_url();
     })
     .await;

@@ -20,8 +20,10 @@ async fn start(workflow: &str) -> (Connected, MailServer, (u64, PrivateGit)) {
     let mail = MailServer::start().unwrap();
     let node = Alone::with(|config| {
         config.node.slots = 2;
-        (config.mail.url, config.mail.from) = (mail.url(), "ci@example.com".to_owned());
-        (config.http.max_hook_bytes, config.http.max_body_bytes) = (1 << 20, 1 << 20);
+        config.mail.url = mail.url();
+        config.mail.from = "ci@example.com".to_owned();
+        config.http.max_hook_bytes = 1 << 20;
+        config.http.max_body_bytes = 1 << 20;
     });
     let world = Connected::with_gitlab(node.await, &["labs"]).await;
     let repo = world.add_repo("labs/app", workflow);

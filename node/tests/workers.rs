@@ -167,7 +167,8 @@ async fn broken_provider_is_named_and_its_pool_can_be_removed() {
     };
     let providers = [("typo", "/no/such"), ("broken", "false")].map(provider).into();
     let node = Alone::with_worker(|config| {
-        (config.pools.providers, config.node.labels) = (providers, vec!["bad".to_owned()])
+        config.pools.providers = providers;
+        config.node.labels = vec!["bad".to_owned()];
     })
     .await;
     assert_has(&troupe(&node, "pool set bad --provider typo").await.stderr, &["cannot use /no/such"]);

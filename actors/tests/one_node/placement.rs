@@ -34,7 +34,8 @@ impl Node {
 
     fn parts(&self, boot: u64) -> ActorDependencies {
         let mut parts = parts(&self.copy, &self.bench, self.dir.path(), boot);
-        (parts.runner.facts.version, parts.runner.facts.capacity.slots) = ("0.2.0".to_owned(), 4);
+        parts.runner.facts.version = "0.2.0".to_owned();
+        parts.runner.facts.capacity.slots = 4;
         parts
     }
 
@@ -170,7 +171,8 @@ async fn restarted_node_does_not_start_jobs_that_were_placed_for_its_old_traits(
     ];
     jobs.iter().for_each(|job| node.place(*job));
     let mut parts = node.parts(1);
-    (parts.runner.traits, parts.queue.acknowledge) = (Arc::new(tainted()), Duration::from_millis(300));
+    parts.runner.traits = Arc::new(tainted());
+    parts.queue.acknowledge = Duration::from_millis(300);
     let handle = root::start(parts).await.unwrap();
     for job in jobs {
         until_state(&node.copy, job, JobState::Queued).await;

@@ -87,8 +87,9 @@ impl Config {
                 node.labels.extend(labels.iter().filter(|label| *label == FORKS_LABEL).map(str::to_owned));
                 return Ok(config);
             }
-            (node.slots, node.cpu_millis, node.memory_mib) =
-                (capacity.slots, capacity.resources.cpu_millis, capacity.resources.memory_mib);
+            node.slots = capacity.slots;
+            node.cpu_millis = capacity.resources.cpu_millis;
+            node.memory_mib = capacity.resources.memory_mib;
             node.disk_mib = properties.disk_mib;
             node.labels = labels.iter().map(str::to_owned).collect();
             node.attributes.extend(

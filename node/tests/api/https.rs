@@ -12,7 +12,8 @@ fn issue(dir: &Path) -> transport::Files {
 
 async fn start(files: &transport::Files, timeout_ms: u64) -> Alone {
     Alone::with(|config| {
-        (config.http.cert, config.http.key) = (files.cert.clone(), files.key.clone());
+        config.http.cert = files.cert.clone();
+        config.http.key = files.key.clone();
         config.http.header_timeout_ms = timeout_ms;
         assert_eq!(config.http.base_url("ci:443"), "https://ci:443");
     })

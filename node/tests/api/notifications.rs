@@ -68,7 +68,8 @@ async fn failed_run_is_mailed_and_a_refused_webhook_is_listed() {
     let mail = MailServer::start().unwrap();
     let receiver = WebhookServer::start(&[Some(429)]).unwrap();
     let node = Alone::with(|config| {
-        (config.mail.url, config.mail.from) = (mail.url(), "ci@example.com".to_owned());
+        config.mail.url = mail.url();
+        config.mail.from = "ci@example.com".to_owned();
         config.http.public_url = "https://ci.example.com/".to_owned();
     })
     .await;

@@ -15,7 +15,9 @@ pub struct Shell {
 impl Shell {
     pub async fn start() -> Self {
         let node = Alone::with(|config| {
-            (config.node.slots, config.node.cpu_millis, config.node.memory_mib) = (4, 16_000, 32_000);
+            config.node.slots = 4;
+            config.node.cpu_millis = 16_000;
+            config.node.memory_mib = 32_000;
         })
         .await;
         let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "admin" })).await;

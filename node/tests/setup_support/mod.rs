@@ -67,7 +67,8 @@ impl Project {
         let runtimes = tempfile::tempdir().unwrap();
         write_program(&runtimes.path().join("node24/bin/node"), "#!/bin/sh\nexec /bin/sh \"$@\"\n");
         let team = Team::start(workflow, |config| {
-            (config.node.slots, config.runner.executor) = (1, Executor::Docker);
+            config.node.slots = 1;
+            config.runner.executor = Executor::Docker;
             config.runner.default_image = "troupe/busybox:local".to_owned();
             config.actions.node_directory = runtimes.path().to_owned();
             // By default, a node with less than 20 GiB free may prepare no spares, and tests would wait for them.

@@ -94,8 +94,10 @@ impl Alone {
         let Config { node, cluster, secrets, github_app, http, .. } = &mut config;
         [cluster.ca, cluster.cert, cluster.key] =
             ["ca.pem", "node.pem", "node-key.pem"].map(|file| dir.join(file));
-        (node.name, node.role, node.data_dir, http.listen) =
-            (name.to_owned(), Role::Worker, dir, "127.0.0.1:0".to_owned());
+        node.name = name.to_owned();
+        node.role = Role::Worker;
+        node.data_dir = dir;
+        http.listen = "127.0.0.1:0".to_owned();
         (cluster.ca_key, *secrets, *github_app) = Default::default();
         change(&mut config);
         let token = serde_json::json!({ "name": name, "right": "worker", "pool": config.node.pool });
@@ -141,10 +143,12 @@ impl Alone {
         config.runner.network_guard = testbed::containers::allows_network_guard();
         // No test may ask a server of somebody else.
         config.actions.source = "http://127.0.0.1:1".to_owned();
-        (config.actions.node_url, config.actions.node_musl_url) = (String::new(), String::new());
+        config.actions.node_url = String::new();
+        config.actions.node_musl_url = String::new();
         config.image.base = "127.0.0.1:1/none".to_owned();
         // A busy machine can stall a request for seconds.
-        (config.http.header_timeout_ms, config.http.body_timeout_ms) = (60_000, 60_000);
+        config.http.header_timeout_ms = 60_000;
+        config.http.body_timeout_ms = 60_000;
         // The start waits for the release, which is checked every second heartbeat.
         config.raft.heartbeat_ms = 50;
         change(&mut config);

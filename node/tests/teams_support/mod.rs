@@ -20,7 +20,8 @@ impl Connected {
         Alone::with(|config| {
             config.node.slots = 2;
             config.http.role_renewal_seconds = renewal_seconds;
-            (config.http.max_hook_bytes, config.http.max_body_bytes) = (1 << 20, 1 << 20);
+            config.http.max_hook_bytes = 1 << 20;
+            config.http.max_body_bytes = 1 << 20;
         })
         .await
     }

@@ -17,7 +17,8 @@ fn every_setting_that_must_be_the_same_on_all_nodes_is_announced() {
         }
         let is_shared = std::mem::take(&mut comment).contains("the same on all nodes");
         if let Some(name) = line.strip_prefix('[') {
-            (section, is_section_shared) = (name.trim_end_matches(']'), is_shared);
+            section = name.trim_end_matches(']');
+            is_section_shared = is_shared;
         } else if let Some((key, _)) = line.split_once(" = ").filter(|_| is_shared || is_section_shared) {
             missing.extend(Some(format!("{section}.{key}")).filter(|name| !announced.contains_key(&**name)));
         }
@@ -45,7 +46,9 @@ fn spelling_makes_no_difference_and_passwords_are_not_announced() {
     let mut other = Config::default();
     one.actions.allowed = vec!["actions/*".to_owned(), "Docker/login-action".to_owned()];
     other.actions.allowed = vec!["docker/login-action".to_owned(), "actions/*".to_owned()];
-    (one.http.public_url, other.http.public_url) = ("https://ci/".to_owned(), "https://ci".to_owned());
-    (one.mail.url, other.mail.url) = ("smtp://a:one@mail".to_owned(), "smtp://a:two@mail".to_owned());
+    one.http.public_url = "https://ci/".to_owned();
+    other.http.public_url = "https://ci".to_owned();
+    one.mail.url = "smtp://a:one@mail".to_owned();
+    other.mail.url = "smtp://a:two@mail".to_owned();
     assert_eq!(one.shared_settings(), other.shared_settings());
 }

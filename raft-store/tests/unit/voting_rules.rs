@@ -251,7 +251,8 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
             let before = now.clone();
             apply_change(&mut now, change);
             check_step(&before, &now, &rules);
-            (steps, changes) = (steps + 1, changes + 1);
+            steps += 1;
+            changes += 1;
             assert!(steps <= 12, "no end: {now:?}");
         }
         let quorum = has_quorum(&now, &rules, &now.configs[0]);

@@ -62,15 +62,20 @@ impl Payloads {
                 let mut body = self.pull_request.clone();
                 body["number"] = json!(number);
                 let request = &mut body["pull_request"];
-                (request["number"], request["title"]) = (json!(number), json!(title));
-                (request["head"]["sha"], request["head"]["ref"]) = (json!(commit), json!(own));
+                request["number"] = json!(number);
+                request["title"] = json!(title);
+                request["head"]["sha"] = json!(commit);
+                request["head"]["ref"] = json!(own);
                 request["base"]["ref"] = json!(branch);
                 ("pull_request", body)
             }
             None => {
                 let mut body = self.push.clone();
-                (body["ref"], body["after"], body["deleted"]) = (json!(git_ref), json!(commit), json!(false));
-                (body["head_commit"]["id"], body["head_commit"]["message"]) = (json!(commit), json!(title));
+                body["ref"] = json!(git_ref);
+                body["after"] = json!(commit);
+                body["deleted"] = json!(false);
+                body["head_commit"]["id"] = json!(commit);
+                body["head_commit"]["message"] = json!(title);
                 ("push", body)
             }
         };
@@ -152,8 +157,9 @@ impl Project {
             workflow::expand(&self.workflows, &input, &mut RunFactory { release: Release::current() });
         for job in runs.iter_mut().flat_map(|run| &mut run.jobs) {
             let plain = NewJob::named("plain");
-            (job.labels, job.resources, job.requirements) =
-                (plain.labels, plain.resources, plain.requirements);
+            job.labels = plain.labels;
+            job.resources = plain.resources;
+            job.requirements = plain.requirements;
         }
         runs
     }

@@ -122,7 +122,9 @@ fn containers(events: &[Event], engine: &[Gap]) -> Vec<Container> {
         if let Some((attempt, fence)) = claim.filter(|_| container.attempt.is_empty()) {
             // A warm container runs nothing of a job until it is claimed.
             let started = container.ended.is_none().then_some(event.at);
-            (container.attempt, container.fence, container.started) = (attempt, fence, started);
+            container.attempt = attempt;
+            container.fence = fence;
+            container.started = started;
         }
         match event.action.as_str() {
             "start" => container.started = container.started.or(Some(event.at)),

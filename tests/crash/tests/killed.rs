@@ -46,7 +46,8 @@ async fn acknowledged_entries_survive_a_kill_at_any_point() -> Result {
             run_until_killed(dir.path(), seed, operations, &mut model, &mut salts)
                 .map_err(|e| format!("{context}: {e}"))?;
             let progress = model.progress();
-            (acknowledged, begun) = (acknowledged + progress.0, begun + progress.1);
+            acknowledged += progress.0;
+            begun += progress.1;
             let disk: SharedDisk = Arc::new(LocalDisk);
             let mut storage = seen::open(&disk, dir.path()).map_err(|e| format!("{context}: {e}"))?;
             seen::check(&mut storage, &mut model, &salts).await.map_err(|e| format!("{context}: {e}"))?;

@@ -24,7 +24,8 @@ fn assert_refused(cluster: &mut Cluster, command: impl Into<Command>, why: &str)
     let mut before = cluster.state.clone();
     let message = cluster.refused(command);
     assert!(message.contains(why), "{message}");
-    (before.now, before.audit) = (cluster.state.now, cluster.state.audit.clone());
+    before.now = cluster.state.now;
+    before.audit = cluster.state.audit.clone();
     assert_eq!(before.hash(), cluster.state.hash());
 }
 

@@ -119,7 +119,8 @@ impl MemoryDisk {
         let names = BTreeMap::from([(PathBuf::from("/"), Entry::Dir)]);
         state.files.clear();
         state.unsynced_names.clear();
-        (state.names, state.durable_names) = (names.clone(), names);
+        state.names = names.clone();
+        state.durable_names = names;
     }
 
     /// Sets the range of the duration of disk operations, in milliseconds.
@@ -139,7 +140,8 @@ impl MemoryDisk {
     /// Ends all errors. Returns whether an injected error was returned since the last repair.
     pub fn repair(&self) -> bool {
         let mut state = self.lock();
-        (state.full, state.failing_syncs) = (false, 0);
+        state.full = false;
+        state.failing_syncs = 0;
         std::mem::take(&mut state.returned_error)
     }
 

@@ -113,7 +113,8 @@ impl Operator {
                 // If the disk fails, this is repeated at the next check.
                 if cluster.is_some_and(|cluster| node.mark(cluster).is_ok()) {
                     self.counts.add("member let in");
-                    (node.outside, node.let_in) = (false, true);
+                    node.outside = false;
+                    node.let_in = true;
                 }
             }
         }

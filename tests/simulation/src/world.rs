@@ -398,7 +398,9 @@ impl World {
         self.network.heal_all();
         self.health.start_over();
         for node in &mut self.nodes {
-            (node.rate, node.paused_until, node.down_until) = (1000, 0, 0);
+            node.rate = 1000;
+            node.paused_until = 0;
+            node.down_until = 0;
             node.clock.skew(0);
             node.disk.set_latency(0, 2);
             node.disk.set_full(false);

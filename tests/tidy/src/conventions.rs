@@ -59,17 +59,18 @@ pub fn habits(file: &File) -> Vec<Violation> {
     found
 }
 
-/// Reports `let (a, b) = (x, y);`. A pattern that can fail, as in `let ... else`, tests its values together, and may stay.
+/// Reports `(a, b) = (x, y);`, with or without `let`. A pattern that can fail, as in `let ... else`, tests its values
+/// together, and may stay.
 pub fn tuple_bindings(file: &File) -> Vec<Violation> {
     if !file.is_rust() {
         return Vec::new();
     }
 
     let code = code_only(&file.text);
-    let pattern = regex(r"\blet\s+\([^=;]+\)\s*=\s*\(");
+    let pattern = regex(r"(?m)(\blet\s+\([^=;]+|^ *\([^=;\n]+)\)\s*=\s*\(");
     let bindings = pattern.find_iter(&code).filter(|start| is_whole_value(&code[start.end()..]));
 
-    let why = "binds several values at once: give each its own `let`";
+    let why = "sets several values at once: give each its own statement";
     bindings.map(|start| Violation::new(&file.path, line_of(&code, start.start()), why)).collect()
 }
 
@@ -110,7 +111,9 @@ mod tests {
 
         assert_eq!(count("let (a, mut b) = (f(1), [0; 2]);"), 1);
         assert_eq!(count("let (a, b): (u8, u8) =\n    (1, 2);"), 1);
+        assert_eq!(count("f();\n    (self.a, *b) = (1, 2);"), 1);
         assert_eq!(count("let (a, b) = channel();"), 0);
+        assert_eq!(count("(a, b) = channel();"), 0);
         assert_eq!(count("let (a, b) = (self.split)(text);"), 0);
         assert_eq!(count("let (Some(a), Some(b)) = (x, y) else { return };"), 0);
         assert_eq!(count("if let (Some(a), true) = (x, y) { f(a); }"), 0);

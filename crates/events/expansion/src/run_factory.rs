@@ -50,7 +50,9 @@ impl workflow::RunIdsAndEncoding for RunFactory {
                 *spec.skips_deployment = false;
                 if !self.release.has(Capability::StepExtensions) {
                     downgrade_steps(&mut spec.steps)?;
-                    (*spec.setup_steps, *spec.test_reports, *spec.reproduce) = (None, None, false);
+                    *spec.setup_steps = None;
+                    *spec.test_reports = None;
+                    *spec.reproduce = false;
                 }
                 codec::encode(&spec)
             }

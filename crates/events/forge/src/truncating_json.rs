@@ -45,7 +45,8 @@ impl TruncatingReader {
     }
 
     pub(crate) fn read_object(&mut self, json: &[u8]) -> Result<Map<String, Value>, ReadError> {
-        (self.tree, self.text) = (0, 0);
+        self.tree = 0;
+        self.text = 0;
         self.path.clear();
         let mut json = serde_json::Deserializer::from_slice(json);
         match self.deserialize(&mut json).and_then(|value| json.end().map(|()| value)) {

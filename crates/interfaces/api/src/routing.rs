@@ -94,7 +94,8 @@ fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, Pat
             if segments.get(at)? != part {
                 return None;
             }
-            (fixed, at) = (fixed + 1, at + 1);
+            fixed += 1;
+            at += 1;
             continue;
         };
         let after = parts.len() - index - 1;

@@ -99,7 +99,8 @@ fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
     Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
         repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
-        (repo.shares_actions, repo.trust) = (true.into(), Default::default());
+        repo.shares_actions = true.into();
+        repo.trust = Default::default();
     });
     let notices = Vec::from_iter(found(&facts).into_iter().filter(|line| line.starts_with("notice trust: ")));
     assert!(
@@ -220,7 +221,8 @@ fn tolerated_failures_count_the_voters_that_answer_and_keep_up() {
         (tolerated(&facts), found(&facts)),
         (1, vec!["warning quarantine: n5 says: its log is a copy".to_owned()])
     );
-    (facts.members[4].answers, facts.members[4].checkup) = (false, None);
+    facts.members[4].answers = false;
+    facts.members[4].checkup = None;
     assert_eq!(tolerated(&facts), 1);
     checkup(&mut facts, 3).hashes.remove(&20);
     facts.overdue = 17;
@@ -329,7 +331,8 @@ fn only_peer_is_told_to_keep_backups_elsewhere() {
 fn old_backup_and_fresh_lack_of_copies_are_only_notices() {
     let mut facts = well(3);
     facts.now = Timestamp(START + 8 * DAY);
-    (facts.blobs.under_replicated, facts.copies_missing_since) = (2, Some(facts.now));
+    facts.blobs.under_replicated = 2;
+    facts.copies_missing_since = Some(facts.now);
     let expected = [
         "notice copies: too few copies of 2 blobs of logs, artifacts or caches",
         "notice backup: the last backup was taken 8 days ago",

@@ -86,7 +86,8 @@ async fn wait_until_idle(client: &Client, node: &str) -> Result<(), Failure> {
         }
         if left != last_message {
             output::notice(&left);
-            (last_message, last_progress) = (left, Instant::now());
+            last_message = left;
+            last_progress = Instant::now();
         } else if view.busy == 0 && last_progress.elapsed() > STALL_TIMEOUT {
             let why = format!("timed out {left}; check that they have room. The drain continues");
             return Err(Problem::new(Code::Conflict, why).into());

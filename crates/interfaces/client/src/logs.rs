@@ -365,7 +365,8 @@ async fn follow_job(
                 if ended.outcome.as_deref() == Some("lost") {
                     output::notice(&format!("attempt {attempt} was lost: {}", ended.reason));
                 }
-                (seen, from) = (attempt.number, 0);
+                seen = attempt.number;
+                from = 0;
             }
         }
     }

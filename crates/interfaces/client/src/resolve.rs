@@ -177,7 +177,8 @@ pub fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option
         && let Some((job, number)) = name.rsplit_once('/')
         && let Ok(number) = reference::attempt(number)
     {
-        (found, attempt) = (matching_jobs(run, job), Some(number));
+        found = matching_jobs(run, job);
+        attempt = Some(number);
     }
     if found.is_empty() {
         let index = (0..run.jobs.len()).find(|index| name.parse() == Ok(gh::runs::job_number(run, *index)));

@@ -34,7 +34,8 @@ pub async fn add(prefix: &str, response: Response) -> Response {
     let (head, body) = response.into_parts();
     let page = body.collect().await.map(|all| all.to_bytes()).unwrap_or_default();
     let mut moved = Response::new(move_links(prefix, &String::from_utf8_lossy(&page)).into());
-    (*moved.status_mut(), *moved.headers_mut()) = (head.status, head.headers);
+    *moved.status_mut() = head.status;
+    *moved.headers_mut() = head.headers;
     moved
 }
 

@@ -48,7 +48,8 @@ fn measure(mut file: File, processor_before: u64, stopped: &mpsc::Receiver<()>) 
             let processor_millis = processor_millis()?.saturating_sub(processor_before);
             file.write_all(Reading { millis, processor_millis, memory_bytes: peak }.encode().as_bytes())
                 .ok()?;
-            (written_at, peak) = (millis, 0);
+            written_at = millis;
+            peak = 0;
         }
         if is_last {
             return Some(());

@@ -50,7 +50,10 @@ impl Comparison {
                     *group = *group.start()..=number
                 }
                 _ if evidence.is_some_and(|evidence| evidence < Evidence::Complaint) => {}
-                group => (*group, self.groups) = (Some(number..=number), self.groups + 1),
+                group => {
+                    *group = Some(number..=number);
+                    self.groups += 1;
+                }
             }
         });
     }

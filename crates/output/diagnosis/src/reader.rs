@@ -145,7 +145,8 @@ impl TestReader {
             let earlier =
                 VecDeque::from_iter(self.recent.iter().filter_map(|line| strip(split.prefix, line)));
             if !split.is_ambiguous() || !earlier.is_empty() {
-                (self.recent, self.prefix) = (earlier, Some(split.prefix.to_owned()));
+                self.recent = earlier;
+                self.prefix = Some(split.prefix.to_owned());
             }
         }
         match &self.prefix {
@@ -296,7 +297,8 @@ impl TestReader {
             match first {
                 "===" => {
                     let (action, test) = first_word(rest);
-                    (is_own, is_verbose) = (test == name, true);
+                    is_own = test == name;
+                    is_verbose = true;
                     // Another package may have had a test of this name.
                     if is_own && action == "RUN" {
                         lines.clear();

@@ -157,7 +157,8 @@ impl Message {
             _ => Tone::Bad,
         };
         if tone == Tone::Waiting {
-            (data["outcome"], data["waiting_jobs"]) = (Value::Null, waiting.into());
+            data["outcome"] = Value::Null;
+            data["waiting_jobs"] = waiting.into();
         }
         let footer = match domain::person_of_rule(&id.rule) {
             Some(_) => format!("Choose which mail you get from Troupe: {base_url}/account"),

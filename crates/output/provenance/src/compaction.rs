@@ -32,7 +32,8 @@ fn choose(segments: &[StatementSegment], now: Timestamp) -> Option<Range<usize>>
             {
                 break;
             }
-            (bytes, count) = (bytes + next.blob.size, count + 1);
+            bytes += next.blob.size;
+            count += 1;
         }
         let is_past = period(first.signed_at) < period(now);
         let is_due = if is_past { count > 1 } else { count >= MIN_MERGED && 2 * first.blob.size <= bytes };
@@ -106,11 +107,13 @@ async fn merge(
             match storage.read_to_vec(one.blob, 0..one.blob.size).await {
                 Ok(bytes) => contents.push(bytes),
                 Err(error) => {
-                    (skipped, result) = (range.start + contents.len() + 1, Err(error));
+                    skipped = range.start + contents.len() + 1;
+                    result = Err(error);
                     continue 'choose;
                 }
             }
-            (statements, signed_at) = (statements + one.statements, signed_at.max(one.signed_at));
+            statements += one.statements;
+            signed_at = signed_at.max(one.signed_at);
         }
         return Ok(Some((
             range,

@@ -162,7 +162,8 @@ impl<'a, K: Ord + Clone, V: Clone> Iterator for Entries<'a, K, V> {
     fn next(&mut self) -> Option<Self::Item> {
         let (entry, rest) = self.front.split_first()?;
         if std::ptr::eq(entry, self.back.last()?) {
-            (self.front, self.back) = (&[], &[]);
+            self.front = &[];
+            self.back = &[];
         } else {
             self.front =
                 if rest.is_empty() { self.root.starting_at(Bound::Excluded(&entry.0)) } else { rest };
@@ -175,7 +176,8 @@ impl<K: Ord + Clone, V: Clone> DoubleEndedIterator for Entries<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let (entry, rest) = self.back.split_last()?;
         if std::ptr::eq(entry, self.front.first()?) {
-            (self.front, self.back) = (&[], &[]);
+            self.front = &[];
+            self.back = &[];
         } else {
             self.back = if rest.is_empty() { self.root.ending_at(Bound::Excluded(&entry.0)) } else { rest };
         }

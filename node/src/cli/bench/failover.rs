@@ -177,7 +177,8 @@ impl FailoverBench<'_> {
             }
             let now = Instant::now();
             longest = longest.max(now - last);
-            (last, accepted) = (now, accepted + 1);
+            last = now;
+            accepted += 1;
             let present = leaders.borrow().clone();
             if let Some((_, next)) = present.leader.filter(|_| present.term > term) {
                 return Ok(Trial {

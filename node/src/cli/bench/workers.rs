@@ -56,8 +56,13 @@ fn config(home: &Path, name: String) -> Config {
     let Config { node, cluster, runner, http, .. } = &mut config;
     [cluster.ca, cluster.cert, cluster.key] =
         ["ca.pem", "node.pem", "node-key.pem"].map(|file| dir.join(file));
-    (node.name, node.role, node.data_dir, node.taints) = (name, Role::Worker, dir, vec![POOL.to_owned()]);
-    (runner.executor, runner.on_stop, runner.warm_containers) = (Executor::Fake, OnStop::Requeue, 0);
+    node.name = name;
+    node.role = Role::Worker;
+    node.data_dir = dir;
+    node.taints = vec![POOL.to_owned()];
+    runner.executor = Executor::Fake;
+    runner.on_stop = OnStop::Requeue;
+    runner.warm_containers = 0;
     "127.0.0.1:0".clone_into(&mut http.listen);
     config
 }

@@ -149,7 +149,8 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     config.node.data_dir = dir.join(abandoned::DATA_DIR);
     config.http.listen = "127.0.0.1:0".to_owned();
     config.http.advertise = String::new();
-    (config.http.cert, config.http.key) = (PathBuf::new(), PathBuf::new());
+    config.http.cert = PathBuf::new();
+    config.http.key = PathBuf::new();
     config.mail = config::Mail::default();
     config.traces = config::Traces::default();
     config.cluster = config::Cluster {
@@ -168,7 +169,8 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     // The containers of a run that was killed must end soon, because no node comes back for them.
     config.leases.safe_job_ms = 0;
     // This node ends with its run, so there is nothing to prepare for.
-    (config.runner.spares_mib, config.runner.warm_containers) = (0, 0);
+    config.runner.spares_mib = 0;
+    config.runner.warm_containers = 0;
     // Reduce the number of slots if memory is short, so that builds are not killed for lack of memory.
     let with_enough_memory = crate::wiring::capacity(&config.node).resources.memory_mib / MIN_JOB_MEMORY_MIB;
     config.node.slots = config.node.slots.min(u16::try_from(with_enough_memory).unwrap_or(u16::MAX).max(1));

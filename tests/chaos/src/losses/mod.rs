@@ -108,7 +108,8 @@ impl Losses {
         self.replace(victim, next).await;
         self.products.keep(writers.check_followers(&self.cluster, last_line_at).await);
         let downloads = self.products.check_downloads(&self.cluster).await;
-        (self.victim, self.count) = (next, self.count + 1);
+        self.victim = next;
+        self.count += 1;
         let node = self.cluster.nodes[victim].name.clone();
         let stored_bytes = storage["bytes"].as_u64().unwrap();
         Loss { node, was_leader, last_line_age, copied_after, downloads, caches, stored_bytes }

@@ -272,7 +272,9 @@ mod tests {
         for run in &runs {
             sample.attempt(run, 0, 1).node.clone_from(&first.node);
             let container = sample.container(run, 0, 1);
-            (container.node, container.started, container.ended) = (first.node.clone(), first.started, last);
+            container.node = first.node.clone();
+            container.started = first.started;
+            container.ended = last;
         }
         assert_eq!(found(&sample), [Invariant::Slots]);
         sample.container(&runs[0], 0, 1).ended = first.ended;

@@ -139,7 +139,8 @@ impl Sample {
     pub fn repeats(&mut self, run: &str, of: &str) {
         let delivery = self.runs[of].delivery.clone();
         let repeated = self.runs.get_mut(run).expect("a run");
-        (repeated.rerun_of, repeated.delivery) = (Some(of.to_owned()), delivery);
+        repeated.rerun_of = Some(of.to_owned());
+        repeated.delivery = delivery;
         self.operation(Action::Rerun { run: of.to_owned() }, Answer::Done(run.to_owned()));
     }
 
@@ -216,7 +217,8 @@ impl Sample {
 
     pub fn open(&mut self, run: &str, index: usize, state: &str) {
         let job = self.job(run, index);
-        (job.state, job.outcome) = (state.to_owned(), None);
+        job.state = state.to_owned();
+        job.outcome = None;
         self.runs.get_mut(run).expect("a run").outcome = None;
     }
 

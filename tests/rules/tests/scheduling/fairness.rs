@@ -89,7 +89,8 @@ fn for_settings(divisor: u64, play: fn(u64, Setting) -> [Error; 2], is_good: fn(
         let weights = (0..draw.within(2..=4)).map(|_| draw.pick(&[1, 1, 2, 3, 5])).collect();
         let [early, error] = play(seed, Setting { draw, weights });
         assert!(is_good(error), "{error:?}");
-        (worst_early, worst) = (worst_early.or_worse(early), worst.or_worse(error));
+        worst_early = worst_early.or_worse(early);
+        worst = worst.or_worse(error);
     });
     println!("{histories} histories: {worst:.1?}, in the first 12 hours {worst_early:.1?}");
 }

@@ -127,7 +127,8 @@ impl Steady {
                 let cpus = self.cpus_of(id);
                 let now = self.log.clock;
                 let (stream, served) = &mut self.streams[self.stream_of[&id.run]];
-                (served.queued, served.cpus) = (served.queued - 1, served.cpus + cpus);
+                served.queued -= 1;
+                served.cpus += cpus;
                 served.first_start.get_or_insert(now);
                 self.ends.insert((now + self.draw.within(stream.longest / 3..=stream.longest), id));
             }

@@ -60,7 +60,9 @@ impl Observer {
                 RunChange::CancelRequested => self.open(run)?.cancelled = true,
                 RunChange::Finished(outcome) => {
                     let run = self.open(run)?;
-                    (run.outcome, run.paused, run.unapproved) = (Some(outcome), false, false);
+                    run.outcome = Some(outcome);
+                    run.paused = false;
+                    run.unapproved = false;
                 }
                 RunChange::Removed => {
                     self.runs.remove(&run)?;
@@ -77,7 +79,10 @@ impl Observer {
                         job.paused &= state == JobState::Running;
                         job.cancelling &= !matches!(state, JobState::Finished(_));
                     }
-                    JobChange::Reused => (job.at, job.reused) = (at, true),
+                    JobChange::Reused => {
+                        job.at = at;
+                        job.reused = true;
+                    }
                     JobChange::CancelRequested => job.cancelling = true,
                     JobChange::Paused => job.paused = true,
                     JobChange::Resumed => job.paused = false,

@@ -162,7 +162,8 @@ mod tests {
             json!({ "path": "ci.yml@refs/heads/main", "head_sha": "c", "conclusion": "failure", "started_at": start, "completed_at": end }),
             json!({ "workflow_id": "ci.yml", "commit_sha": "c", "status": "failure", "started": start, "stopped": end }),
         ] {
-            (fields["event"], fields["html_url"]) = ("push".into(), "".into());
+            fields["event"] = "push".into();
+            fields["html_url"] = "".into();
             let run = ForgeRun::from(Listed::from(serde_json::from_value::<AnyListed>(fields)?));
             assert_eq!(
                 (&*run.file, &*run.commit, run.conclusion.as_deref(), run.millis),

@@ -108,7 +108,8 @@ impl RateLimits {
 
     fn keep(&mut self, key: RequestKey, answer: KnownAnswer) {
         if self.newer_bytes >= MAX_GENERATION_BYTES {
-            (self.older, self.newer_bytes) = (std::mem::take(&mut self.newer), 0);
+            self.older = std::mem::take(&mut self.newer);
+            self.newer_bytes = 0;
         }
         let url_bytes = key.read_url.as_ref().map_or(0, String::len);
         self.newer_bytes += key.credential.len() + url_bytes + answer.etag.len() + answer.body.len();

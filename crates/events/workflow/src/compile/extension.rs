@@ -239,7 +239,9 @@ fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
         read.backoff_seconds = backoff.unwrap_or(read.backoff_seconds);
     }
     if let Some(node) = fields.take("on") {
-        (read.failed, read.timed_out, read.lost) = (false, false, false);
+        read.failed = false;
+        read.timed_out = false;
+        read.lost = false;
         for (at, outcome) in texts(node, "x-troupe.retry.on", diags) {
             match outcome.as_str() {
                 "failed" => read.failed = true,
@@ -265,14 +267,16 @@ fn parse_resources(node: &Node, diags: &mut Diagnostics, extension: &mut Extensi
         let wanted = parse_amount(node, "x-troupe.resources.cpus", expected, diags, |text| {
             parse_thousandths(text).filter(|millis| CPU_MILLIS.contains(millis))
         });
-        (read.cpu_millis, *is_unsized) = (wanted.unwrap_or(read.cpu_millis), false);
+        read.cpu_millis = wanted.unwrap_or(read.cpu_millis);
+        *is_unsized = false;
     }
     if let Some(node) = fields.take("memory") {
         let expected = "a whole number of MiB or a size such as 512Mi, 2Gi or 1.5g, from 16Mi to 4096Gi";
         let wanted = parse_amount(node, "x-troupe.resources.memory", expected, diags, |text| {
             parse_mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
         });
-        (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
+        read.memory_mib = wanted.unwrap_or(read.memory_mib);
+        *is_unsized = false;
     }
     if let Some(node) = fields.take("disk") {
         let expected = "a whole number of MiB or a size such as 512Mi, 20Gi or 1.5g, from 1Mi to 1048576Gi";

@@ -46,7 +46,10 @@ impl Setup {
         match spec.setup_steps.map(usize::from) {
             Some(0) => return Err(NoSetup::TurnedOff),
             Some(stated) if stated >= spec.steps.len() => return Err(NoSetup::OnlySetup),
-            Some(stated) => (scope.limit, scope.is_stated) = (Some(vec![stated - 1]), true),
+            Some(stated) => {
+                scope.limit = Some(vec![stated - 1]);
+                scope.is_stated = true;
+            }
             None => {}
         }
         if let Some(index) = spec.steps.iter().position(has_pre_hook) {

@@ -122,7 +122,9 @@ impl SetupScope {
                 ScriptPart::Whole { installs } => installs,
                 // The node restores a snapshot's files in a step of its own, which must come before the script.
                 ScriptPart::Head(split) if self.has_order => {
-                    (*script, self.last_install, self.is_split) = (split.head, Some(path.to_vec()), true);
+                    *script = split.head;
+                    self.last_install = Some(path.to_vec());
+                    self.is_split = true;
                     self.refuse(path, Obstacle::Script);
                     return Ok(());
                 }

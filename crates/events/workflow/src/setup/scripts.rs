@@ -90,7 +90,8 @@ fn split(
         let text = &script[statement.range.clone()];
         rest.push_str(&script[at..statement.range.start]);
         rest.push_str(&if is_repeated { text.to_owned() } else { nothing_in_place_of(text) });
-        (at, has_changed_shell) = (statement.range.end, has_changed_shell || is_repeated);
+        at = statement.range.end;
+        has_changed_shell |= is_repeated;
         if effects.contains(&Effect::Installs) {
             cut = Some((at, rest.len()));
         }

@@ -55,7 +55,8 @@ impl StepSequencer {
     fn join(&mut self, mut open: ActiveOrder, cancel: bool) -> NextAction {
         self.order_count += 1;
         open.order.mode = Mode::Join { detached: open.order.number, cancel };
-        (open.order.number, open.order.stopping) = (self.order_count, self.stopped.is_some());
+        open.order.number = self.order_count;
+        open.order.stopping = self.stopped.is_some();
         NextAction::Order(self.active.insert(open).order.clone())
     }
 

@@ -26,7 +26,8 @@ impl StepSequencer {
             let why = error.to_string();
             self.log_message(last, &why);
             if outcome == Outcome::Succeeded {
-                (outcome, reason) = (Outcome::Failed, why);
+                outcome = Outcome::Failed;
+                reason = why;
             }
             Vec::new()
         });

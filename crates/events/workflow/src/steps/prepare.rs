@@ -168,9 +168,12 @@ impl StepSequencer {
         let (timeout_ms, limited_by) = self.effective_timeout(own_limit);
         let mut next = self.issue_order(self.top_level_index(), timeout_ms, Stage::Main, used, what);
         if let (Some(open), NextAction::Order(order)) = (&mut self.active, &mut next) {
-            (open.limited_by, open.may_fail, open.logged_script) = (limited_by, may_fail, shown);
+            open.limited_by = limited_by;
+            open.may_fail = may_fail;
+            open.logged_script = shown;
             for order in [&mut open.order, order] {
-                (order.last, order.mode) = (last, if detaches { Mode::Detach } else { Mode::Foreground });
+                order.last = last;
+                order.mode = if detaches { Mode::Detach } else { Mode::Foreground };
             }
         }
         Ok(Some(next))

@@ -37,7 +37,8 @@ impl StepSequencer {
             else {
                 return Ok(ActionResolution::Known(None));
             };
-            (lack, inputs) = (found, with);
+            lack = found;
+            inputs = with;
         }
         let path = self.path();
         let index = self.top_level_index();

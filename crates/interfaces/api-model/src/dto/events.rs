@@ -166,8 +166,10 @@ impl EventView {
         self.repo = repo.and_then(|repo| state.repos.get(&repo)).map(|repo| repo.name.to_string());
         if let Some(run) = state.runs.get(&id) {
             let filled = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-            (self.number, self.workflow) = (Some(run.number), filled(&run.name));
-            (self.git_ref, self.commit) = (filled(&run.event.git_ref), filled(&run.event.commit));
+            self.number = Some(run.number);
+            self.workflow = filled(&run.name);
+            self.git_ref = filled(&run.event.git_ref);
+            self.commit = filled(&run.event.commit);
             // A program that acts on the runs of a branch must not act on somebody's experiment, or on a warm-up.
             self.git_ref.take_if(|_| run.event.is_trial() || run.event.warm_up.is_some());
         }

@@ -95,7 +95,8 @@ impl Copier<'_> {
             };
             let updated = Vec::from_iter(known.reviewers.iter().map(update));
             if updated != *known.reviewers {
-                (put.approval, put.reviewers) = (known.approval, Some(updated).into());
+                put.approval = known.approval;
+                put.reviewers = Some(updated).into();
                 self.copies.push(Copy { what: format!("reviewers of {name}"), command: put.into() });
             } else if put.approval && !known.approval {
                 self.warnings

@@ -178,8 +178,10 @@ async fn complete_credentials(
             return Err(Problem::invalid("manifest_code", "only GitHub has manifests"));
         }
         let app = github::convert_manifest(&client, &settings.api_url, code).await.or_problem()?;
-        (settings.client_id, secrets.client_secret) = (app.client_id, app.client_secret);
-        (secrets.private_key, secrets.webhook_secret) = (app.private_key, app.webhook_secret);
+        settings.client_id = app.client_id;
+        secrets.client_secret = app.client_secret;
+        secrets.private_key = app.private_key;
+        secrets.webhook_secret = app.webhook_secret;
     }
     let can_create_application = has_token && input.client_id.is_none() && settings.client_id.is_empty();
     for (field, given, stored, is_used, is_required) in [

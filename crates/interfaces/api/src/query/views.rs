@@ -122,9 +122,11 @@ impl Queries {
         let mut view = RepoView::from_state(&self.state, id, repo);
         // These can name servers, accounts and private repositories, so they are not for the public.
         if !self.has_right(Right::Read, Subject::Repo(id)) {
-            (view.contacts, view.labels) = (Contacts::default(), Vec::new());
+            view.contacts = Contacts::default();
+            view.labels = Vec::new();
             (view.clone_url, view.statuses, view.protected_refs) = Default::default();
-            (view.submodules, view.shares_actions_with) = (Some(Vec::new()), Some(Vec::new()));
+            view.submodules = Some(Vec::new());
+            view.shares_actions_with = Some(Vec::new());
         }
         view
     }

@@ -65,7 +65,8 @@ impl View {
     /// selection on the first row stays there, so that new runs remain visible.
     pub fn update(&mut self, snapshot: Snapshot) {
         let selected = [Pane::Nodes, Pane::Queue, Pane::Runs].map(|pane| (pane, self.selected_id(pane)));
-        (self.snapshot, self.error) = (snapshot, None);
+        self.snapshot = snapshot;
+        self.error = None;
         for (pane, id) in selected {
             let row = self.ids(pane).iter().position(|other| Some(*other) == id.as_ref());
             if row.is_some() && self.selected(pane) > 0 {

@@ -75,7 +75,8 @@ pub async fn follow(
         if stuck_now.blocks_run() && !forced {
             // Cancel normally first, and with force if the run is still stuck. Jobs with `if: always()`
             // survive a normal cancel, and may be unable to run here too.
-            (cancelled, forced) = (true, cancelled);
+            forced = cancelled;
+            cancelled = true;
             output::notice("nothing else is left to run, so the run is cancelled");
             cancel(client, id, forced).await?;
         }

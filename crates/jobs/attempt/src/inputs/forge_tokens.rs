@@ -88,7 +88,8 @@ pub(crate) async fn request(
                 tracing::warn!(%attempt, why, "a job waits for its token");
                 let next = RETRY_BACKOFF.next(delay);
                 tokio::time::sleep(next.max(Duration::from_secs(seconds))).await;
-                (delay, waited_for) = (Some(next), Some(why));
+                delay = Some(next);
+                waited_for = Some(why);
             }
             answer => return Ok((answer, waited_for)),
         }

@@ -17,7 +17,8 @@ pub(super) async fn collect(running: &RunningAttempt) -> Materials {
     // Expressions may have put secrets into these. The names of artifacts and actions are visible anyway.
     for one in all.iter_mut().filter(|one| !matches!(one.kind, MaterialKind::Artifact | MaterialKind::Action))
     {
-        (one.name, one.resolved) = (log.masked(&one.name), log.masked(&one.resolved));
+        one.name = log.masked(&one.name);
+        one.resolved = log.masked(&one.resolved);
     }
     all.extend(ActionNeeds::from_steps(&inputs.spec.steps).materials());
     all.extend(inputs.materials.iter().cloned());

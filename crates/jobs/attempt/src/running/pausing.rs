@@ -91,7 +91,8 @@ pub(super) async fn handle_response(
 ) -> Duration {
     if let Err(error) = result {
         tracing::warn!(attempt = %running.task.attempt, paused, %error, "cannot pause or resume an attempt yet; retrying");
-        (pausing.is_uncertain, pausing.not_before) = (true, Instant::now() + EXECUTOR_RETRY_DELAY);
+        pausing.is_uncertain = true;
+        pausing.not_before = Instant::now() + EXECUTOR_RETRY_DELAY;
         return Duration::ZERO;
     }
     tracing::info!(attempt = %running.task.attempt, paused, "paused or resumed an attempt");
@@ -103,11 +104,15 @@ pub(super) async fn handle_response(
     pausing.is_uncertain = false;
     match (paused, pausing.since) {
         (true, None) => {
-            (pausing.since, pausing.earlier_total) = (Some(now), running.permits.paused_total());
+            pausing.since = Some(now);
+            pausing.earlier_total = running.permits.paused_total();
             store_record(running, PauseRecord { since: now, total: pausing.earlier_total }).await;
         }
         (true, Some(_)) => {}
-        (false, _) => (pausing.since, pausing.earlier_total) = (None, running.permits.paused_total()),
+        (false, _) => {
+            pausing.since = None;
+            pausing.earlier_total = running.permits.paused_total();
+        }
     }
     running.log.set_paused_since(paused.then(clock::now));
     paused_for

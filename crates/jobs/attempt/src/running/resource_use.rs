@@ -57,7 +57,8 @@ pub fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse>
             cpu_millis: (used.saturating_mul(1000) / passed.max(1)).min(MAX_CPUS * 1000) as u32,
             memory_mib: u32::try_from(memory.div_ceil(1 << 20)).unwrap_or(u32::MAX),
         });
-        (rest, before) = (later, now);
+        rest = later;
+        before = now;
     }
     let processor_millis = last.processor_millis.min(millis * MAX_CPUS);
     Some(ResourceUse { millis, processor_millis, limits, samples: samples.into() })

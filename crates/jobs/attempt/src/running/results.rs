@@ -34,7 +34,8 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
                 let why = running.log.masked(&error.to_string());
                 running.log.write_message(0, &why).await;
                 if outcome == Outcome::Succeeded {
-                    (outcome, reason) = (instead, why);
+                    outcome = instead;
+                    reason = why;
                 }
             }
         }
@@ -59,8 +60,8 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
     let driver = running.log.driver().filter(|_| has_details);
     let mut details = driver.map(|driver| running.stopwatch.finish(&running.inputs, driver));
     if let Some(details) = &mut details {
-        (details.materials, details.rebuild) =
-            (materials::collect(&running).await, materials::rebuild_id(&running));
+        details.materials = materials::collect(&running).await;
+        details.rebuild = materials::rebuild_id(&running);
         *details.resources = super::resource_use::collect(&running, was_oom_killed).await;
         if running.node.replica.view().release().has(Capability::WarmUps) {
             *details.layers = *running.layer_use.lock();

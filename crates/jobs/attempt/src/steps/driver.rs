@@ -304,7 +304,10 @@ impl StepDriver {
                     self.uploaded.retain(|old| !replaced(old));
                     self.uploaded.extend(done.artifacts);
                 }
-                Some(Ok(NodeStepOutput::Docker(done))) => (written, bad_files) = (done.files, done.bad_files),
+                Some(Ok(NodeStepOutput::Docker(done))) => {
+                    written = done.files;
+                    bad_files = done.bad_files;
+                }
                 Some(Err(why)) => answer.why = Some(why),
                 None if outcome == Outcome::Succeeded => outcome = Outcome::Failed,
                 None => {}
@@ -333,7 +336,8 @@ impl StepDriver {
                     }
                     order.last &= !self.keeps_init && !self.is_for_node(&order);
                     self.shell_places.order_given(&order, self.sequencer.is_succeeding());
-                    (self.order, self.started) = (Some(order), false);
+                    self.order = Some(order);
+                    self.started = false;
                 }
                 Some(NextAction::Done(mut end)) => {
                     end.reason = end.reason.chars().take(MAX_REASON_CHARS).collect();
@@ -406,8 +410,10 @@ impl StepDriver {
             }
             StepNotice::Finished { step, exit_code, signal, outcome } => {
                 if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
-                    (result.exit_code, result.signal) = (*exit_code, *signal);
-                    (result.outcome, result.finished_at) = (Some(*outcome), at);
+                    result.exit_code = *exit_code;
+                    result.signal = *signal;
+                    result.outcome = Some(*outcome);
+                    result.finished_at = at;
                 }
             }
             StepNotice::Summary { step, text } => {

@@ -25,7 +25,9 @@ impl ShellPlaces {
         let follows_failure = self.has_decisive_failed
             && self.decisive.as_ref().is_some_and(|failed| failed.step == order.step);
         if is_succeeding && !follows_failure {
-            (self.decisive, self.has_decisive_failed, self.latest) = (Some(order.clone()), false, None);
+            self.decisive = Some(order.clone());
+            self.has_decisive_failed = false;
+            self.latest = None;
         } else {
             self.latest = Some(order.clone());
         }

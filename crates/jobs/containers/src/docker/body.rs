@@ -160,7 +160,8 @@ fn apply_extras(
         if max.memory_mib > 0 && memory > i64::from(max.memory_mib) << 20 {
             return Err(over_limit("--memory", format!("{} MiB", max.memory_mib)));
         }
-        (host.memory, host.memory_swap) = (Some(memory), Some(memory));
+        host.memory = Some(memory);
+        host.memory_swap = Some(memory);
     }
     if let Some(millis) = options.cpu_millis {
         if max.cpu_millis > 0 && millis > max.cpu_millis {

@@ -157,7 +157,8 @@ impl Engine {
         let mut steps = Vec::new();
         if item.kind == Kind::Image {
             let Some(image) = self.images.find(&item.id).await? else { return Ok(None) };
-            (names, steps) = (image_names(&image), self.intermediate_images(&item.id).await?);
+            names = image_names(&image);
+            steps = self.intermediate_images(&item.id).await?;
             if names.iter().any(|name| !self.ledger.has_name(&item.id, name)) {
                 return Ok(None);
             }

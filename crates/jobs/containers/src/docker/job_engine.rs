@@ -55,7 +55,8 @@ fn argv(dns: &[String]) -> Vec<String> {
 pub(super) fn grant_engine_rights(host: &mut HostConfig, capabilities: &[String]) {
     host.cap_add = Some(capabilities.to_vec());
     host.security_opt = Some(unconfined());
-    (host.masked_paths, host.readonly_paths) = (Some(Vec::new()), Some(Vec::new()));
+    host.masked_paths = Some(Vec::new());
+    host.readonly_paths = Some(Vec::new());
     host.device_cgroup_rules = Some(vec!["a *:* rwm".to_owned()]);
     host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
 }

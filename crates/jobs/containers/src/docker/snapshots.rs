@@ -86,7 +86,8 @@ impl Engine {
         let docker = &self.images.long_timeout_client;
         let user = self.images.inspect(base).await?.config.and_then(|config| config.user);
         let mut body = self.inspection_container_body(base);
-        (body.entrypoint, body.cmd) = (Some(vec![INIT.to_owned()]), Some(vec!["layer".to_owned()]));
+        body.entrypoint = Some(vec![INIT.to_owned()]);
+        body.cmd = Some(vec!["layer".to_owned()]);
         body.user = Some("0".to_owned());
         // Like a warm container, it is removed as unclaimed if this node is killed meanwhile.
         body.labels.get_or_insert_default().insert(WARM.to_owned(), String::new());

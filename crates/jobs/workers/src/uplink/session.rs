@@ -104,7 +104,8 @@ impl Session<'_> {
                     has_changed = true;
                 }
                 ToWorker::Commit { index, now, release, term } => {
-                    (state.now, state.release) = (now, release);
+                    state.now = now;
+                    state.release = release;
                     if std::mem::take(&mut has_changed) {
                         *uplink.state.lock() = Arc::new(state.clone());
                         uplink.applied.send_replace(index);

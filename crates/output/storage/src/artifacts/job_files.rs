@@ -89,7 +89,8 @@ impl JobFileSystem {
                 Some(Component::ParentDir) => _ = at.pop(),
                 Some(part) => at.push(part),
             }
-            (rest, found) = (parts.as_path().to_owned(), None);
+            rest = parts.as_path().to_owned();
+            found = None;
             if self.layout.shared(&at).is_some() {
                 may_leave = false;
             } else if self.shared.iter().any(|(shared, _)| shared.starts_with(&at)) {
@@ -102,7 +103,8 @@ impl JobFileSystem {
                 Ok(_) if links == MAX_LINKS => return Ok(Target::Loop),
                 Ok((_, Some(target))) => {
                     at.pop();
-                    (rest, links) = (target.join(rest), links + 1);
+                    rest = target.join(rest);
+                    links += 1;
                 }
                 Err(error) if is_absent(&error) => {
                     at.extend(&rest);

@@ -118,7 +118,9 @@ impl Cursor {
             return false;
         }
         if frame.end() > self.rest.from {
-            (self.rest.from, self.notes, self.repeats) = (frame.end(), 0, 0);
+            self.rest.from = frame.end();
+            self.notes = 0;
+            self.repeats = 0;
         }
         if self.repeats > 0 {
             self.repeats -= 1;

@@ -279,8 +279,8 @@ impl Filter {
             if held >= MIN_SECRET_PREFIX_BYTES {
                 scan.hide(HiddenRange { from: scan.pos - held, to: scan.pos, is_removed: false });
             }
-            (scan.state, scan.line) =
-                (State::default(), if scan.text.is_empty() { scan.line } else { LineKind::Text });
+            scan.state = State::default();
+            scan.line = if scan.text.is_empty() { scan.line } else { LineKind::Text };
             scan.recent.clear();
             scan.text.clear();
         }

@@ -162,12 +162,14 @@ impl Mask {
                 let fail = step(&nodes, &first, nodes[at as usize].fail, byte);
                 let found = nodes[fail as usize].match_len;
                 let node = &mut nodes[next as usize];
-                (node.fail, node.match_len) = (fail, node.match_len.max(found));
+                node.fail = fail;
+                node.match_len = node.match_len.max(found);
                 queue.push_back(next);
                 next = node.sibling;
             }
         }
-        (self.nodes, self.root_children) = (Arc::new(nodes), Arc::new(first));
+        self.nodes = Arc::new(nodes);
+        self.root_children = Arc::new(first);
     }
 
     /// Processes one byte. Returns the length of the longest secret that ends with it, or 0.

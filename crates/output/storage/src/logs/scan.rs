@@ -48,7 +48,8 @@ impl StreamState {
         while let Some(last) = self.hidden_ranges.back().copied().filter(|last| last.to > cover.from) {
             self.hidden_ranges.pop_back();
             cover.is_removed &= last.is_removed || last.from >= cover.from;
-            (cover.from, cover.to) = (cover.from.min(last.from), cover.to.max(last.to));
+            cover.from = cover.from.min(last.from);
+            cover.to = cover.to.max(last.to);
         }
         self.hidden_ranges.push_back(cover);
     }

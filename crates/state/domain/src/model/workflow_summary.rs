@@ -47,7 +47,8 @@ impl WorkflowSummary {
         all.retain(|one| take(size([&one.path, &one.name].into_iter().chain(&one.events))));
         for one in &mut all {
             if !take(size(one.inputs.iter().flat_map(DispatchInput::texts))) {
-                (one.inputs, one.inputs_omitted) = (Vec::new(), true);
+                one.inputs = Vec::new();
+                one.inputs_omitted = true;
             }
         }
         all.into()

@@ -41,7 +41,8 @@ impl ShareHistory {
             if millis & 1 == 1 {
                 left = (left * factor) >> 48;
             }
-            (factor, millis) = ((factor * factor) >> 48, millis >> 1);
+            factor = (factor * factor) >> 48;
+            millis >>= 1;
         }
         ((u128::from(self.average) * left + u128::from(to_fixed_point(size)) * ((1 << 48) - left)) >> 48)
             as u64

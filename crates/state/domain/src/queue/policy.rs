@@ -172,7 +172,8 @@ impl Policy {
     pub fn only_machines_of<'a>(&self, repos: impl Iterator<Item = &'a RepoName>) -> Self {
         let mut own = Self::default();
         let all = &*self.machines;
-        (own.machines.defaults, own.machines.labels) = (all.defaults.clone(), all.labels.clone());
+        own.machines.defaults = all.defaults.clone();
+        own.machines.labels = all.labels.clone();
         for repo in repos {
             own.machines.repos.extend(all.repos.get(repo).map(|machine| (repo.clone(), machine.clone())));
             if let Some((group, machine)) =

@@ -382,8 +382,10 @@ impl ApplyContext<'_> {
             self.state.repos.get(&id).filter(|repo| repo.trust.forge_owner_id == Some(facts.owner_id));
         let name_with_same_owner = before.map(|repo| repo.name.clone());
         self.state.repos.update(&id, |repo| {
-            (repo.clone_url, repo.version) = (facts.clone_url.clone(), fence);
-            (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
+            repo.clone_url = facts.clone_url.clone();
+            repo.version = fence;
+            repo.trust.forge_id = Some(facts.id);
+            repo.trust.forge_owner_id = Some(facts.owner_id);
         });
         self.follow_visibility(id, facts);
         let name = self

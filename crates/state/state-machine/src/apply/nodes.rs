@@ -131,7 +131,10 @@ impl ApplyCommand for SetDrain {
         }
         let before = node.clone();
         context.state.nodes.update(&id, |node| match life {
-            None => (node.drain, node.drain_until) = (drain, until),
+            None => {
+                node.drain = drain;
+                node.drain_until = until;
+            }
             Some(boot) => node.leave = drain.then_some(ShutdownDrain { boot, until }),
         });
         if context.state.nodes.get(&id) != Some(&before) {

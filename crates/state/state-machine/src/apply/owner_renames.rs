@@ -159,7 +159,8 @@ impl ApplyContext<'_> {
                 rename.apply_to_list(&mut settings.enable_all, |group| {
                     rename.renamed_group(&group.to_lowercase())
                 });
-                (connection.version, connection.repos_version) = (fence, fence);
+                connection.version = fence;
+                connection.repos_version = fence;
             });
             forget_unused_group_ids(state);
         }

@@ -113,7 +113,8 @@ impl ApplyCommand for RenewPerson {
         self.profile.as_deref().map(Profile::check).transpose()?;
         let now = context.state.now;
         let renew = |person: &mut Person| {
-            (person.renewed_at, person.repos_version) = (now, self.repos_version);
+            person.renewed_at = now;
+            person.repos_version = self.repos_version;
             if let Some(profile) = &self.profile {
                 person.profile = Arc::clone(profile);
             }

@@ -38,7 +38,8 @@ impl ApplyCommand for OpenSession {
         let mut expires_at = context.state.now.plus_millis(SESSION_MILLIS);
         if let Some(from) = &self.from {
             let parent = context.own_session(from).ok_or_else(|| not_found("session of token", token))?;
-            (family, expires_at) = (parent.family, parent.expires_at);
+            family = parent.family;
+            expires_at = parent.expires_at;
             if parent.link_until.is_some() {
                 context.state.remove_session(from);
             }

@@ -82,7 +82,8 @@ impl World {
         while !world.has_ended() {
             let ((at, _), event) = world.events.pop_first().expect("ticks never end");
             assert!(at < 2 * HOUR, "jobs do not end after healing: {:?}", world.log.state.job_counts());
-            (world.now, world.log.clock) = (at, at + world.jumped + world.leader.skew);
+            world.now = at;
+            world.log.clock = at + world.jumped + world.leader.skew;
             let index = world.log.index;
             world.handle(event);
             if world.log.index > index {

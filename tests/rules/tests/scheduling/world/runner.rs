@@ -57,7 +57,8 @@ impl World {
         let Some(mut runner) = self.runners.remove(&node) else { return };
         if runner.deadline <= self.now {
             for held in runner.held.values_mut().filter(|held| held.is_running) {
-                (held.is_running, held.outcome) = (false, Outcome::Lost);
+                held.is_running = false;
+                held.outcome = Outcome::Lost;
                 self.log.seen.note(Fact::SelfFenced);
             }
         }
@@ -83,7 +84,9 @@ impl Runner {
     pub fn crash(&mut self, world: &mut World, until: u64) {
         let facts = if world.draw.one_in(2) { world.draw.node(self.facts.node) } else { self.facts.clone() };
         self.facts = NodeRegistration { boot: BootId(self.facts.boot.0 + 1), ..facts };
-        (self.is_registered, self.deadline, self.down_until) = (false, 0, until);
+        self.is_registered = false;
+        self.deadline = 0;
+        self.down_until = until;
         self.held.clear();
     }
 

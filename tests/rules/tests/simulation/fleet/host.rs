@@ -107,7 +107,8 @@ impl Host {
     pub fn fill_disk(&mut self, now: u64, seconds: u64) -> bool {
         let mut running = self.held.values_mut().filter(|held| held.until > now);
         let Some(filler) = running.next() else { return false };
-        (filler.until, filler.outcome) = (0, Outcome::Failed);
+        filler.until = 0;
+        filler.outcome = Outcome::Failed;
         running.for_each(|bystander| (bystander.until, bystander.outcome) = (0, Outcome::Lost));
         self.full_until = now + seconds;
         true
@@ -136,7 +137,8 @@ impl Host {
             held.has_outlived_lease = true;
             let end = held.permit_end(self.deadline);
             if end <= world.now && held.until > end {
-                (held.until, held.outcome) = (0, Outcome::Lost);
+                held.until = 0;
+                held.outcome = Outcome::Lost;
                 world.log.note("fenced itself");
             }
         }

@@ -123,7 +123,8 @@ impl Log {
         let (reply, effects) = self.state.apply(self.index, &entry);
         assert_eq!(check_state(&self.state).and(check_step(&before, &self.state)), Ok(()), "{entry:?}");
         if matches!(reply, Reply::Refused(_)) {
-            (before.now, before.audit) = (self.state.now, self.state.audit.clone());
+            before.now = self.state.now;
+            before.audit = self.state.audit.clone();
             before.time_jumps = self.state.time_jumps.clone();
             assert_eq!(before.hash(), self.state.hash(), "refused, but done in part: {entry:?}");
             self.note(&format!("refused {name}"));

@@ -63,7 +63,8 @@ impl RunBuilder<'_> {
             // The other repository cannot be queried, as in a dry run. Leave the call as an empty group.
             let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
             let new = &mut self.jobs[index];
-            (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
+            new.form = JobForm::Group { fail_fast: false, max_parallel: 0 };
+            new.spec = spec;
             return Ok(());
         }
         let path = local_directory(uses).unwrap_or_else(|| uses.clone().into_owned());
@@ -99,7 +100,8 @@ impl RunBuilder<'_> {
         let group = GroupSpec { outputs: declared_outputs(trigger.outputs.as_ref()), is_call: true };
         let spec = self.intern_spec(Spec::Group(&group))?;
         let new = &mut self.jobs[index];
-        (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
+        new.form = JobForm::Group { fail_fast: false, max_parallel: 0 };
+        new.spec = spec;
         let source = self.files.resolve_source(uses);
         self.add_workflow(&WorkflowScope {
             path: &path,
@@ -137,7 +139,8 @@ impl RunBuilder<'_> {
     fn wrap_in_group(&mut self, index: usize) -> Result<usize, ExpandError> {
         let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
         let outer = &mut self.jobs[index];
-        (outer.form, outer.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
+        outer.form = JobForm::Group { fail_fast: false, max_parallel: 0 };
+        outer.spec = spec;
         let key = format!("{} (called)", outer.key);
         let name = outer.name.clone();
         self.push(NewJob { name, group: Some(index as u16), ..NewJob::named(&key) })

@@ -66,10 +66,14 @@ impl RunBuilder<'_> {
         converted.specs.borrow_mut().insert(own, spec);
         let new = &mut self.jobs[index];
         new.labels = variant.labels.iter().map(|label| canonical_label(label, self.labels)).collect();
-        (new.resources, new.priority) = (converted.extension.resources, converted.extension.priority);
-        (new.retry, new.spread, new.environment) =
-            (converted.extension.retry, converted.extension.spread, environment.name);
-        (new.may_fail, new.spec, new.is_unsized) = (may_fail, spec, converted.extension.is_unsized.into());
+        new.resources = converted.extension.resources;
+        new.priority = converted.extension.priority;
+        new.retry = converted.extension.retry;
+        new.spread = converted.extension.spread;
+        new.environment = environment.name;
+        new.may_fail = may_fail;
+        new.spec = spec;
+        new.is_unsized = converted.extension.is_unsized.into();
         let Extension { placement, requirements, .. } = &converted.extension;
         new.requirements = placement.resolve(&variant.contexts, requirements.clone()).map_err(at)?.stored();
         new.image = evaluate_image_hint(work, &variant.contexts).into();

@@ -54,7 +54,10 @@ impl Style {
                 0 => *self = Self::default(),
                 1 => self.bold = true,
                 2 => self.dim = true,
-                22 => (self.bold, self.dim) = (false, false),
+                22 => {
+                    self.bold = false;
+                    self.dim = false;
+                }
                 3 | 23 => self.italic = *code == 3,
                 4 | 24 => self.underline = *code == 4 && parts != [0],
                 7 | 27 => self.inverse = *code == 7,

@@ -165,7 +165,9 @@ impl Spares {
                 Again::Likely => demand.score() + 1.0,
                 Again::Unlikely => demand.score().max(0.5),
             };
-            (demand.score, demand.asked_at, demand.recipe) = (score, asked_at, recipe);
+            demand.score = score;
+            demand.asked_at = asked_at;
+            demand.recipe = recipe;
             self.asked.notify_one();
         }
     }
@@ -204,7 +206,8 @@ impl Spares {
         match bytes {
             Ok(bytes) => {
                 if let Some(demand) = self.demands.lock().get_mut(&key) {
-                    (demand.bytes, demand.ready) = (bytes, Some(spare));
+                    demand.bytes = bytes;
+                    demand.ready = Some(spare);
                 }
             }
             Err(error) => {

@@ -163,7 +163,8 @@ impl WarmContainers {
         if let Some(((job, mut template), engine)) = found.zip(self.engine.sidecars())
             && let Ok(image_id) = engine.image_id(&image).await
         {
-            (template.spec.image, template.image_id) = (image, image_id);
+            template.spec.image = image;
+            template.image_id = image_id;
             self.expect(job, template);
         }
     }

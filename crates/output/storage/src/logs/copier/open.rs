@@ -40,13 +40,17 @@ impl SpoolCopier {
                 within[usize::from(*stream == Stream::Stderr)] = bytes.last().is_some_and(|b| *b != b'\n');
             }
             Content::Dropped(_) => {}
-            _ => (within, step_markers) = ([false; 2], step_markers + 1),
+            _ => {
+                within = [false; 2];
+                step_markers += 1;
+            }
         })?;
         written.send_modify(|written| written.file_bytes = progress.log_bytes);
         let (replay_log, events, resume_at) =
             ReplayLog::open(&replay_log_path, progress.spool_processed).map_err(failed)?;
-        (progress.spool_read, progress.spool_processed, progress.spool_recorded) =
-            (resume_at, resume_at, resume_at);
+        progress.spool_read = resume_at;
+        progress.spool_processed = resume_at;
+        progress.spool_recorded = resume_at;
         let mut copier = Self {
             log,
             log_path,
