@@ -10,7 +10,7 @@ for name in "${!TROUPE_@}"; do
     case ${name#TROUPE_} in
     # These steer the tests. Begin the name of a new one with TROUPE_TEST_.
     TEST_* | SIM_* | CRASH_* | DAY_* | DEBIAN_* | DOCKER_[!_]* | SEED | LEDGER_SEEDS | ROUNDS | REPOS) ;;
-    BIN | BUILD_CACHE | CORPORA | GOLDEN | BASELINE | FREEZE | ALERTS | GITHUB_CALLS) ;;
+    BIN | BUILD_CACHE | CORPORA | GOLDEN | BASELINE | FREEZE | ALERTS | GITHUB_CALLS | WAIT_SECONDS) ;;
     *) unset "$name" ;;
     esac
 done
@@ -21,3 +21,11 @@ done
 trap : HUP INT TERM
 TIMEFORMAT="%U %S $NEXTEST_BINARY_ID $NEXTEST_TEST_NAME"
 { time "$@" 2>&3 3>&-; } 3>&2 2>>"$TROUPE_TEST_TIMES"
+status=$?
+
+# If a signal has killed the test, the shell dies of it too, so that nextest names it.
+if ((status > 128)); then
+    trap - HUP INT TERM
+    kill -n $((status - 128)) $$
+fi
+exit "$status"
