@@ -61,7 +61,7 @@ start_host() {
 compile_programs() {
     local platform
     for platform in "${AGENT_PLATFORMS[@]}"; do
-        CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_PORTABLE_OPT_LEVEL=0 \
+        CARGO_PROFILE_DIST_OPT_LEVEL=0 CARGO_PROFILE_DIST_LTO=off CARGO_PROFILE_PORTABLE_OPT_LEVEL=0 \
             scripts/release/compile.sh "$platform"
     done
 }
