@@ -36,6 +36,8 @@ source scripts/lib/suites.sh
 
 # Empty if the arguments select the tests.
 SUITE=''
+# A run of only some tests must not replace the times of a whole suite.
+TIMES_NAME=selected
 needs_docker() { [[ $SUITE != quick && $SUITE != old-runs ]]; }
 needs_more_tools() { [[ $SUITE != quick && $SUITE != standard ]]; }
 needs_everything() { [[ $SUITE == system || -z $SUITE ]]; }
@@ -115,16 +117,6 @@ install_missing() {
 take_cached_libraries() { scripts/dev/library-cache.sh take || say "continuing without cached libraries"; }
 cache_libraries() { scripts/dev/library-cache.sh keep || say "continuing without caching the libraries"; }
 
-# The tests of upgrades start releases 0.4 and 0.5. The status is 3 if the clone lacks their commits.
-RELEASED_STATUS=0
-build_released() {
-    local commit
-    for commit in 7b8d41575ba94e331815fa2edf3bbf7a0c002d2b ff9bbf516912985f4313b850b245ea818eea8b7b; do
-        scripts/dev/released-binary.sh "$commit" || RELEASED_STATUS=$?
-        [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]] || return
-    done
-}
-
 bring_docker_up() {
     scripts/dev/docker-up.sh
     scripts/base-image.sh busybox
@@ -163,7 +155,7 @@ run_all_but_skipped() {
     list_skips
     for name in "${SKIPPED_TESTS[@]}"; do arguments+=(--skip "$name"); done
 
-    TIMES_FILE=$(realpath -m "${CARGO_TARGET_DIR:-target}/test-times/${SUITE:-selected}.txt")
+    TIMES_FILE=$(realpath -m "${CARGO_TARGET_DIR:-target}/test-times/$TIMES_NAME.txt")
     install -D -m 0644 /dev/null "$TIMES_FILE"
     TROUPE_TEST_TIMES=$TIMES_FILE run_with_progress "${arguments[@]}"
 }
@@ -207,6 +199,7 @@ main() {
     local first=${1:---standard} filter
     if [[ $first == --* ]] && filter=$(suite_filter "${first#--}"); then
         SUITE=${first#--}
+        [[ $# -gt 1 ]] || TIMES_NAME=$SUITE
         select_within "$filter" "${@:2}"
         set -- "${ARGUMENTS[@]}"
     fi
@@ -216,7 +209,6 @@ main() {
     if needs_docker; then phase "docker and base image" bring_docker_up; fi
     phase "use cached libraries" take_cached_libraries
     phase "build the tests" run --no-run "$@"
-    if needs_everything; then phase "build released binaries" build_released; fi
     phase "cache the libraries" cache_libraries
     phase "run the tests" run_all_but_skipped "$@"
     PHASE=finished

@@ -129,8 +129,8 @@ can_mount() {
 
 can_open_many_files() { [[ $(ulimit -Hn) == unlimited || $(ulimit -Hn) -ge 11240 ]]; }
 
-# The caller has tried to build it.
-has_released_commit() { [[ $RELEASED_STATUS -eq 0 ]]; }
+# This is release 0.4, the earliest that these tests start.
+has_released_commit() { git cat-file -e 7b8d41575ba94e331815fa2edf3bbf7a0c002d2b 2>/dev/null; }
 
 has_sccache() { [[ $(sccache --help 2>/dev/null) =~ WebDAV:\ +true ]]; }
 can_get_sccache() { has_sccache || on_path micromamba; }

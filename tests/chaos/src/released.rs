@@ -14,7 +14,7 @@ pub const THIRD: &str = "d635165521cfe89912b8fd0d0e7d88566640c9db";
 pub const FOURTH: &str = "7b8d41575ba94e331815fa2edf3bbf7a0c002d2b";
 /// Release 0.5. All later builds must open its data.
 pub const FIFTH: &str = "ff9bbf516912985f4313b850b245ea818eea8b7b";
-/// The release whose nodes must work in one cluster with this build. scripts/test.sh builds it.
+/// The release whose nodes must work in one cluster with this build. `.config/nextest.toml` has it built first.
 pub const PREVIOUS: &str = FIFTH;
 
 /// Returns the path of the binary. Builds it if necessary (`scripts/dev/released-binary.sh`). The error says why
