@@ -15,8 +15,8 @@ pub(super) struct EventCommit {
     /// The full ref, which contains the commit. Empty if only the commit is known.
     pub git_ref: String,
     pub commit: String,
-    /// Whether the commit belongs to the repository. If not, the workflow files must come from a different
-    /// commit.
+    /// False if a pull request claims to come from the repository itself, but no branch or tag has its commit.
+    /// The workflow files must then come from a different commit.
     pub is_own: bool,
 }
 
