@@ -2,6 +2,8 @@
 //! settings that every manifest must have.
 
 use crate::arrows::ARROWS;
+use crate::patterns::regex;
+use crate::source::{code_only, line_of};
 use crate::tree::File;
 use crate::violation::Violation;
 use toml::{Table, Value};
@@ -105,6 +107,27 @@ pub fn lints(file: &File) -> Vec<Violation> {
     }
 }
 
+/// Reports debug assertions that never run, because the root manifest does not turn them on for their crate.
+pub fn debug_assertions(files: &[File]) -> Vec<Violation> {
+    let root = files.iter().find(|file| file.path == "Cargo.toml");
+    let root: Table = root.and_then(|file| file.text.parse().ok()).unwrap_or_default();
+    let setting = |name: &str| {
+        root.get("profile")?.get("dev")?.get("package")?.get(name)?.get("debug-assertions")?.as_bool()
+    };
+    let pattern = regex(r"\bdebug_assert\w*!|\bcfg\w*!?\(.*debug_assertions");
+
+    let mut found = Vec::new();
+    for file in files.iter().filter(|file| file.is_rust() && file.text.contains("debug_assert")) {
+        let name = file.krate().rsplit('/').next().unwrap_or_default();
+        let code = code_only(&file.text);
+        if let Some(used) = pattern.find(&code).filter(|_| setting(name) != Some(true)) {
+            let what = format!("never runs: set `debug-assertions` in [profile.dev.package.{name}]");
+            found.push(Violation::new(&file.path, line_of(&code, used.start()), what));
+        }
+    }
+    found
+}
+
 fn is_ours(name: &str) -> bool {
     ARROWS.iter().any(|(path, _)| path.rsplit('/').next() == Some(name))
 }
@@ -188,6 +211,19 @@ mod tests {
         assert_eq!(lints_of("[package]\nname = \"domain\""), 1);
         assert_eq!(lints_of("[lints]\nworkspace = false"), 1);
         assert_eq!(lints_of("[lints]\nworkspace = true"), 0);
+    }
+
+    #[test]
+    fn debug_assertion_that_never_runs_is_reported() {
+        let root = "[profile.dev.package.raft-store]\ndebug-assertions = true";
+        let count = |path, code| {
+            debug_assertions(&[File::sample("Cargo.toml", root), File::sample(path, code)]).len()
+        };
+
+        assert_eq!(count("actors/src/a.rs", "debug_assert_eq!(a, b);"), 1);
+        assert_eq!(count("actors/src/a.rs", "if cfg!(debug_assertions) {}"), 1);
+        assert_eq!(count("actors/src/a.rs", "command.debug_assert();"), 0);
+        assert_eq!(count("raft-store/src/a.rs", "debug_assert!(a);"), 0);
     }
 
     #[test]

@@ -76,6 +76,11 @@ fn every_crate_uses_the_lints_of_the_workspace() {
 }
 
 #[test]
+fn every_debug_assertion_runs() {
+    check(manifests::debug_assertions);
+}
+
+#[test]
 fn dependencies_between_crates_are_allowed() {
     check_each(manifests::arrows);
 }

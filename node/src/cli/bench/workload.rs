@@ -51,7 +51,7 @@ impl Workload {
         let missing = RECORD_BYTES.saturating_sub(spec_bytes(&api::new_run(job.clone())?) + 2);
         job.script.push_str(&"x".repeat(missing));
         let run = api::new_run(job.clone())?;
-        debug_assert_eq!(spec_bytes(&run), RECORD_BYTES);
+        assert_eq!(spec_bytes(&run), RECORD_BYTES);
         let body = serde_json::to_string(&job).map_err(std::io::Error::from)?;
         Ok(Self { body: body.into(), run: Arc::new(run), prefix: prefix.into() })
     }
