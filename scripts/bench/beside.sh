@@ -29,7 +29,7 @@ usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
 # Builds the optimized binary of the source folder SOURCE and copies it to TO. Arguments: SOURCE TO
 build() {
     # These are the settings of the profile `dist`, which earlier commits lack.
-    (cd "$1" && CARGO_PROFILE_RELEASE_OPT_LEVEL=3 CARGO_PROFILE_RELEASE_LTO=thin \
+    (cd "$1" && CARGO_PROFILE_RELEASE_OPT_LEVEL=3 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 CARGO_PROFILE_RELEASE_LTO=thin \
         cargo build --release --locked -p node --target-dir "$HERE/target")
     cp "$HERE/target/release/troupe" "$2"
 }
