@@ -178,6 +178,7 @@ async fn report_result(context: &RunnerContext, end: AttemptReport) -> ReportOut
 /// space must not depend on a commit.
 async fn propose_end(context: &RunnerContext, end: &AttemptReport, command: Command) -> ReportOutcome {
     let mut proposal = Box::pin(async {
+        // Artifacts that are reported before a new cluster has its signing key would never be signed.
         context.wait_for_first_key().await;
         propose(&context.replica, end.attempt, command).await
     });
@@ -292,15 +293,14 @@ fn changes_to_report(
         changes.push(Progress::Steps { steps: current.steps.clone() });
     }
 
-    // `paused` is None while the attempt does not know whether it is paused. Once it knows, report any
-    // difference from the replicated state.
-    if let Some(paused_since) = current.paused {
-        let is_known_as_paused = context.replica.state().paused_attempts.contains(&attempt);
-        match paused_since {
-            Some(at) if !is_known_as_paused => changes.push(Progress::Paused { at }),
-            None if is_known_as_paused => changes.push(Progress::Resumed),
-            _ => {}
-        }
+    // An attempt that does not know yet whether it is paused has nothing more to report.
+    let Some(paused_since) = current.paused else { return changes };
+
+    let is_stored_as_paused = context.replica.state().paused_attempts.contains(&attempt);
+    match paused_since {
+        Some(at) if !is_stored_as_paused => changes.push(Progress::Paused { at }),
+        None if is_stored_as_paused => changes.push(Progress::Resumed),
+        _ => {}
     }
     changes
 }

@@ -91,9 +91,11 @@ impl Runners {
     pub(super) fn offer(&self) -> Offer {
         let slots = usize::from(self.context.options.facts.capacity.slots);
         let runners = self.context.active_runners();
-        let has_free_slot = runners.values().filter(|runner| runner.slot.is_some()).count() < slots;
+        // A runner that has only its result left to report occupies no slot. It still counts against `free_slots`.
+        let are_all_occupied = runners.values().filter(|runner| runner.slot.is_some()).count() >= slots;
+        let is_left_out = |runner: &ActiveRunner| are_all_occupied && runner.is_slow_to_clean();
 
-        let listed = runners.iter().filter(|(_, runner)| has_free_slot || !runner.is_slow_to_clean());
+        let listed = runners.iter().filter(|(_, runner)| !is_left_out(runner));
         Offer {
             holdings: listed.map(|(id, runner)| held_attempt(*id, runner)).collect(),
             free_slots: slots.saturating_sub(runners.len()) as u16,

@@ -79,7 +79,7 @@ struct StatusTry {
     client: ForgeClient,
     checks: Arc<Mutex<KnownChecks>>,
     repo: RepoId,
-    /// See [`Notice::owner`].
+    /// Names the run or the commit that the status is about.
     owner: String,
     notice: Notice,
     /// See [`Notice::fence`].
@@ -187,8 +187,8 @@ impl StatusTry {
     /// Sends `message`. If there is a search for archived runs, the message is first built again with their
     /// results.
     async fn run(self, mut message: Message, search: Option<RunQuery>) -> SendOutcome<Receipt> {
-        // The state lacks some old results: those of runs that release 0.4 has archived, and those of commits
-        // that it has forgotten. An *overlay* is the state plus the archived runs that `search` finds.
+        // The state lacks a result if release 0.4 has archived the run, or if the state has forgotten the
+        // commit. An *overlay* is the state plus the archived runs that `search` finds.
         let has_search = search.is_some();
         let overlay = match self.leader.storage.overlay(Vec::from_iter(search), clock::now()).await {
             Ok(overlay) => overlay,
@@ -257,12 +257,15 @@ impl StatusTry {
         let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
         // A force push may remove a commit before anybody has read it, and its combined status is sent all
         // the same. The forge then lacks the commit, which says nothing about the repository.
-        let is_expected_refusal = lacks_commit && self.notice.run().is_none();
+        let is_combined_status = self.notice.run().is_none();
+        let is_expected_refusal = lacks_commit && is_combined_status;
         if !is_expected_refusal {
             let resend = self.notice.run().filter(|_| should_resend);
-            report_refusal(&self.leader, ReportStatus { repo: self.repo, refusal, resend }).await;
+            report_refusal_or_acceptance(&self.leader, ReportStatus { repo: self.repo, refusal, resend })
+                .await;
         }
 
+        // Remove the notice from the outbox. The start of a run has no stored notice, and so no fence.
         if let Some(fence) = self.fence
             && let Err(error) =
                 self.leader.replica.propose(self.notice.sent_command(fence, should_resend)).await
@@ -271,6 +274,7 @@ impl StatusTry {
             return retry(Failure::Receiver(Duration::ZERO), error.to_string());
         }
 
+        // `Pending` means that the run still waits. After any other state, its start need not be reported.
         let started = match self.notice {
             Notice::Run(run) if message.content.state != State::Pending => Some(run),
             _ => None,
@@ -325,7 +329,7 @@ async fn remove_obsolete_notices(leader: &LeaderContext, state: &ClusterState) {
 }
 
 /// Records that a forge refuses statuses, or accepts them again.
-async fn report_refusal(leader: &LeaderContext, report: ReportStatus) {
+async fn report_refusal_or_acceptance(leader: &LeaderContext, report: ReportStatus) {
     let is_refused_now = report.refusal.is_some();
     let was_refused = leader.replica.state().refused_statuses.contains(&report.repo);
     if !is_refused_now && !was_refused {

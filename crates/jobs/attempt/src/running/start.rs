@@ -75,7 +75,7 @@ fn last_started_step(running: &RunningAttempt) -> u16 {
 
 /// Fails if the first step cannot be evaluated. Such a job needs no machine.
 fn check_first_step(running: &RunningAttempt) -> Result<(), AttemptError> {
-    // No step has run yet. If the job has failed already, an evaluation is the cause.
+    // The first step's expressions were evaluated already, and no step has run. So only they can have failed the job.
     match running.log.driver().and_then(|step_driver| step_driver.end.as_ref()) {
         Some(end) if end.outcome == Outcome::Failed => Err(AttemptError::job(end.reason.clone())),
         _ => Ok(()),
