@@ -345,6 +345,7 @@ main() {
         case $kind in
         --agents) BUILDS_OTHER_SYSTEMS=true ;;
         deb | rpm | image | files | release) kinds+=("$kind") ;;
+        -*) die "unknown option '$kind'" "to do: see scripts/package.sh --help" ;;
         *) die "unknown package '$kind'" "to do: choose deb, rpm, image, files or release" ;;
         esac
     done

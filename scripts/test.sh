@@ -195,7 +195,11 @@ finish() {
     fi
 }
 
+usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "scripts/test.sh"; }
+
 main() {
+    case ${1:-} in -h | --help) usage; return 0 ;; esac
+
     local first=${1:---standard} filter
     if [[ $first == --* ]] && filter=$(suite_filter "${first#--}"); then
         SUITE=${first#--}

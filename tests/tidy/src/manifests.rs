@@ -121,7 +121,9 @@ pub fn debug_assertions(files: &[File]) -> Vec<Violation> {
         let name = file.krate().rsplit('/').next().unwrap_or_default();
         let code = code_only(&file.text);
         if let Some(used) = pattern.find(&code).filter(|_| setting(name) != Some(true)) {
-            let what = format!("never runs: set `debug-assertions` in [profile.dev.package.{name}]");
+            let what = format!(
+                "never runs: set `debug-assertions` in [profile.dev.package.{name}] of the root Cargo.toml"
+            );
             found.push(Violation::new(&file.path, line_of(&code, used.start()), what));
         }
     }
