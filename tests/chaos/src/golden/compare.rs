@@ -35,6 +35,10 @@ const MOVES: [(&str, &str, &str); 25] = [
     (PENDING, "reason", "why it waits, in words"),
 ];
 
+/// The contacts of a repository that a running cluster replaces, because it compares refs with the forge and
+/// sends statuses again. Either look at the cluster may come before or after that.
+const RENEWED_CONTACTS: [&str; 2] = ["fetch", "status"];
+
 /// A delivery that has not been expanded.
 const PENDING: &str = "a delivery that waits";
 
@@ -69,8 +73,8 @@ pub fn differences(before: &Seen, now: &Seen, at: u64) -> Vec<String> {
                         || field == "reason" && says_more(was, is)
                         || (field == "at" || field.ends_with("_at")) && later(was) && is.is_some_and(later)
                         || field == "time" && later(&record["finished_at"])
-                        // The running cluster compares refs with the forge, which replaces a repository's last fetch.
-                        || field == "fetch" && is.is_some_and(|is| later(&was["at"]) || later(&is["at"]))
+                        || RENEWED_CONTACTS.contains(&field)
+                            && is.is_some_and(|is| later(&was["at"]) || later(&is["at"]))
                 };
                 compare(request, &moves, &ordered(kind, &was.body), &ordered(kind, &is.body), &mut found);
             }
@@ -181,6 +185,15 @@ mod tests {
         assert_eq!(differences(&of(1000), &of(2000), 1000).len(), 1);
         assert_eq!(differences(&of(999), &of(2000), 1000).len(), 2);
         assert_eq!(differences(&of(1000), &of(999), 1000).len(), 2);
+    }
+
+    #[test]
+    fn contact_may_differ_only_if_one_side_is_from_after_the_stop() {
+        let of = |time: u64| seen("GET /v1/repos", 200, json!({ "status": { "at": time } }));
+
+        assert_eq!(differences(&of(2000), &of(999), 1000).len(), 0);
+        assert_eq!(differences(&of(999), &of(2000), 1000).len(), 0);
+        assert_eq!(differences(&of(999), &of(998), 1000).len(), 1);
     }
 
     #[test]
