@@ -89,6 +89,7 @@ mod project_support;
 mod provenance;
 mod rebuilds;
 mod ref_histories;
+mod repo_options;
 mod request_log;
 mod restores;
 mod run_api;

@@ -383,7 +383,10 @@ Keys of the type secret belong in the file of `--secrets`.
                 Shape::Secret => "secret",
             };
             let optional = if field.is_optional { "; optional" } else { "" };
-            page += &format!("| `{}` | {shape}{optional} | {}. {} |\n", field.name, field.label, field.help);
+            let option = cluster_state::options::find(field.name)
+                .filter(|_| kind.topic == ::api::settings::Topic::Repo);
+            let help = option.map_or_else(|| field.help.to_owned(), cluster_state::options::Row::reference);
+            page += &format!("| `{}` | {shape}{optional} | {}. {help} |\n", field.name, field.label);
         }
     }
     crate::manual::assert_page_is_current("docs/reference/settings-file.md", &page);

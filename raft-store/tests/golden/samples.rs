@@ -212,6 +212,7 @@ fn first_commands() -> Result<Vec<Command>> {
             poll_seconds: Default::default(),
             retries_flaky: Default::default(),
             cancels_replaced: Default::default(),
+            options: Default::default(),
         }),
         Command::from(state_machine::RemoveRepo { id: RepoId(1) }),
         Command::from(state_machine::CreateToken {
@@ -972,6 +973,7 @@ fn commands_of_upkeep() -> Vec<Command> {
             reuses_setup: Some(true),
             retries_flaky: Some(false),
             cancels_replaced: None,
+            others: Default::default(),
         }
         .into(),
     ]

@@ -1,5 +1,6 @@
 //! Which defaults clusters and repositories have, and how they get newer ones.
 
+use cluster_state::{docker_access, options};
 use domain::{DockerAccess, DockerDenial, Edition, Event, NewDefault, Release, Repo, RepoId, RootlessDocker};
 use state_machine::{PutRepo, RaiseRelease, RemoveRepo, SwitchEdition};
 
@@ -19,6 +20,11 @@ fn repo(cluster: &Cluster, id: RepoId) -> &Repo {
     cluster.state.repos.get(&id).expect("it is registered")
 }
 
+fn changes(cluster: &Cluster, id: RepoId, to: Edition) -> Vec<(&'static str, bool)> {
+    let changes = options::changes_in_edition(repo(cluster, id), to);
+    changes.into_iter().map(|change| (change.name, change.is_on)).collect()
+}
+
 fn change_repo(cluster: &mut Cluster, change: impl FnOnce(&mut PutRepo)) {
     let state_machine::Command::PutRepo(mut put) = put_repo(REPO, "https://example.com/o/r", None) else {
         panic!()
@@ -32,7 +38,7 @@ fn new_cluster_has_the_newest_edition() {
     let mut cluster = upgraded(Cluster::default());
     cluster.reply(put_named_repo(OTHER, "o/new"));
     assert_eq!((cluster.state.edition(), repo(&cluster, OTHER).edition()), (Edition::V0_4, Edition::V0_4));
-    assert_eq!(repo(&cluster, OTHER).docker_access(&push_to_main()), DockerAccess::Rootless);
+    assert_eq!(docker_access(repo(&cluster, OTHER), &push_to_main()), DockerAccess::Rootless);
 }
 
 #[test]
@@ -41,7 +47,7 @@ fn upgraded_cluster_keeps_its_defaults_also_for_new_repositories() {
         let mut cluster = upgraded(old);
         cluster.reply(put_named_repo(OTHER, "o/new"));
         assert_eq!([REPO, OTHER].map(|id| repo(&cluster, id).edition()), [Edition::V0_2, Edition::V0_3]);
-        let access = repo(&cluster, OTHER).docker_access(&push_to_main());
+        let access = docker_access(repo(&cluster, OTHER), &push_to_main());
         assert!(matches!(access, DockerAccess::Denied(DockerDenial::OldEdition { .. })), "{access:?}");
     }
 }
@@ -53,10 +59,11 @@ fn switch_gives_the_defaults_of_every_later_edition_and_keeps_lists() {
         put.trust.submodules = Some(vec!["o/lib".to_owned()]);
         put.shares_actions = true.into();
     });
-    let announced = repo(&cluster, REPO).changes_in_edition(Edition::V0_4);
-    let expected = NewDefault::ALL
-        .into_iter()
-        .filter(|one| Edition::V0_4.has(*one) && *one != NewDefault::ListedSubmodules);
+    let announced = changes(&cluster, REPO, Edition::V0_4);
+    let of_options =
+        "build_merge job_statuses share_status_names separate_volumes rootless_docker listed_action_users";
+    let defaults = NewDefault::ALL.iter().filter(|one| Edition::V0_4.has(**one));
+    let expected = of_options.split(' ').chain(defaults.map(|one| one.as_str()));
     assert_eq!(announced, Vec::from_iter(expected.map(|one| (one, true))));
     cluster.done(SwitchEdition { to: Edition::V0_4, includes_cluster: false, repos: vec![REPO] });
     let switched = repo(&cluster, REPO);
@@ -87,31 +94,9 @@ fn going_back_keeps_stored_settings() {
     let mut cluster = upgraded(Cluster::of_third_release());
     let switch = |to| SwitchEdition { to, includes_cluster: true, repos: vec![REPO] };
     cluster.done(switch(Edition::V0_4));
-    let lost = [
-        NewDefault::RunnerImage,
-        NewDefault::RootlessDocker,
-        NewDefault::SafeJobsGoOn,
-        NewDefault::LostDeploymentsEnd,
-        NewDefault::TokensReadNoSecrets,
-        NewDefault::KnownReviewers,
-        NewDefault::NetworkInJobs,
-        NewDefault::ForgeStateCounts,
-        NewDefault::ForgeTokens,
-        NewDefault::RunApiInJobs,
-        NewDefault::ChainsStop,
-        NewDefault::LongestPathFirst,
-        NewDefault::CompilerCaches,
-        NewDefault::PersonalMail,
-        NewDefault::ForgeDeployments,
-        NewDefault::BranchesLowerTrust,
-        NewDefault::QuietJobTokens,
-        NewDefault::StatusesOfRefs,
-        NewDefault::OneStatusPerName,
-        NewDefault::MachineInLog,
-        NewDefault::ProxyFirst,
-    ]
-    .map(|default| (default, false));
-    assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);
+    let defaults = NewDefault::ALL.iter().filter(|one| one.since() == Edition::V0_4).map(|one| one.as_str());
+    let lost = Vec::from_iter(["rootless_docker"].into_iter().chain(defaults).map(|name| (name, false)));
+    assert_eq!(changes(&cluster, REPO, Edition::V0_3), lost);
     cluster.done(switch(Edition::V0_3));
     assert!(repo(&cluster, REPO).trust.separates_volumes);
     assert!(cluster.refused(switch(Edition::V0_2)).contains("lift protections"));
@@ -133,7 +118,7 @@ fn forks_get_an_engine_only_if_an_administrator_allows_it_and_never_one_with_roo
             put.rootless_docker = chosen.into();
         });
         for (event, word) in [push_to_main(), fork.clone()].iter().zip(expected.split(' ')) {
-            let access = format!("{:?}", repo(&cluster, REPO).docker_access(event));
+            let access = format!("{:?}", docker_access(repo(&cluster, REPO), event));
             assert!(access.contains(word), "{has_root} {chosen:?}: {access}");
         }
     }
@@ -156,7 +141,7 @@ fn job_of_the_oldest_edition_waits_for_its_labels_for_ever() {
 }
 
 #[test]
-fn defaults_that_the_fourth_release_has_imposed_stay_until_an_older_edition_is_chosen() {
+fn preset_of_the_fourth_release_stays_until_an_older_edition_is_chosen() {
     let imposed = |cluster: &Cluster, id| {
         [
             cluster.state.repo_has(id, NewDefault::QuietJobTokens),
@@ -174,11 +159,7 @@ fn defaults_that_the_fourth_release_has_imposed_stay_until_an_older_edition_is_c
     assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)]);
     assert_eq!([REPO, OTHER].map(|id| imposed(&cluster, id)), [[true; 2]; 2]);
     assert!(!cluster.state.repo_has(REPO, NewDefault::RunnerImage));
-    assert!(
-        repo(&cluster, OTHER)
-            .changes_in_edition(Edition::V0_3)
-            .contains(&(NewDefault::QuietJobTokens, false))
-    );
+    assert!(changes(&cluster, OTHER, Edition::V0_3).contains(&("quiet_job_tokens", false)));
     cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO, OTHER] });
     assert_eq!(imposed(&cluster, REPO), [false, true]);
     cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: true, repos: vec![] });

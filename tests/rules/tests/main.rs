@@ -23,6 +23,7 @@ mod network_records;
 mod notifications;
 mod old_runs;
 mod older_workers;
+mod options;
 mod order;
 mod output;
 mod pool_waste;

@@ -298,3 +298,21 @@ fn maintainers_stand_in_for_an_unknown_pusher_who_is_told_once_known() {
     assert_eq!(told(&cluster, &bob), [(1, true), (2, false)]);
     assert_eq!(told(&cluster, "all").len(), 3);
 }
+
+#[test]
+fn maintainers_get_mail_in_an_older_edition_once_the_cluster_has_agreed_on_the_sixth_release() {
+    let mut cluster = cluster(Edition::V0_4);
+    let [ada, _] = add_people(&mut cluster);
+    let fail_without_pusher = |cluster: &mut Cluster, id: u128| {
+        cluster.reply(accept(id, &format!("git:feed-{id}"), id as u8, push(id)));
+        expand(cluster, id, commit(id), vec![NewJob::named("test")]);
+        cluster.finish(job(id, 0), Failed);
+    };
+
+    fail_without_pusher(&mut cluster, 1);
+    cluster.register(node_facts(NODE.0, "0.6.0"));
+    cluster.done(RaiseRelease { to: Release::SIXTH });
+    fail_without_pusher(&mut cluster, 2);
+
+    assert_eq!(told(&cluster, &ada), [(2, false)]);
+}

@@ -166,12 +166,14 @@ impl World {
             self.must(SwitchRepo { repo: REPO, is_enabled: true });
         } else {
             let EnableRepo { facts, webhook_secret, access, .. } = enable;
-            let settings = self.state.edition().settings_of_new_repo(&facts.name);
+            let mut settings =
+                domain::Repo::new(facts.name.clone(), facts.clone_url.clone(), webhook_secret.clone());
+            cluster_state::options::write_defaults(&mut settings, self.state.edition());
             self.must(PutRepo {
                 access,
                 cancels_replaced: (!self.model.settings.is_old).into(),
-                checks: settings.checks.into(),
-                trust: settings.trust.into(),
+                checks: settings.checks,
+                trust: settings.trust,
                 poll_seconds: 60.into(),
                 ..PutRepo::new(REPO, facts.name, facts.clone_url, webhook_secret)
             });

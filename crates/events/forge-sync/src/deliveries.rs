@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ClusterState;
+use cluster_state::options::APPROVE_FORKS;
 use domain::{
     Capability, DeliveryId, Event, EventKind, MoveFacts, MoveNews, MoveSource, NewDefault, ONLY_TRIGGERS,
     RefClass, Release, RepoId, RunId, Timestamp,
@@ -151,7 +152,7 @@ impl Connector {
         let repo = state
             .repos
             .get(&id)
-            .filter(|repo| repo.approve_forks && repo.edition().has(NewDefault::ForgeStateCounts));
+            .filter(|repo| APPROVE_FORKS.get(repo) && repo.edition().has(NewDefault::ForgeStateCounts));
         let Some(((owner, repo), link)) = reported
             .fork_owner
             .as_deref()

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use clock::now;
+use cluster_state::options::COMBINED_STATUS;
 use cluster_state::{ClusterState, RefMove};
 use domain::{Capability, EventKind, LogIndex, NewDefault, ONLY_TRIGGERS, RefClass, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
@@ -120,7 +121,7 @@ impl MissedChanges {
         let connector = &finder.server.connector;
         let earlier = std::mem::take(&mut self.new_bases);
         let state = connector.state();
-        if !state.repos.get(&finder.id).is_some_and(|repo| *repo.checks.has_combined_status) {
+        if !state.repos.get(&finder.id).is_some_and(|repo| COMBINED_STATUS.get(repo)) {
             return Ok(());
         }
         for request in requests {

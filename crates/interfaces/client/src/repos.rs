@@ -3,16 +3,18 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use cluster_state::options::{LABELS, PROTECTED_REFS, SHARES_ACTIONS, SHARES_ACTIONS_WITH, SUBMODULES};
 use domain::RepoName;
 
 use super::failure::EXIT_REFUSED;
 use super::forge_repos::{self, ConnectionArg};
 use super::pagination::{self, Limit, ListFormat};
+use super::repo_options::{self, OptionArgs};
 use super::{
     Client, Failure, checkout_repo, confirm_removal, contacts, credential_checks, input, output, table, times,
 };
 use api_model::Problem;
-use api_model::dto::{self, PutRepoReply, PutStatuses, RepoView, RootlessDockerName};
+use api_model::dto::{self, PutRepoReply, PutStatuses, RepoView};
 use api_model::operations::repos::{GetRepo, ListRepos, PutVisibility, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
@@ -96,12 +98,6 @@ pub struct AddArgs {
     /// Ask its git server for changed branches and tags this often, such as 1m, so that it needs no webhook. 0 stops that.
     #[arg(long, value_name = "DURATION", value_parser = common::duration::parse_seconds::<u32>)]
     poll: Option<u32>,
-    /// Label to add to each of its jobs; can be repeated.
-    #[arg(long)]
-    label: Vec<String>,
-    /// Add no labels to its jobs from now on.
-    #[arg(long, conflicts_with = "label")]
-    no_label: bool,
     /// File with the token, or USER:TOKEN, to fetch it with over HTTP.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -123,42 +119,6 @@ pub struct AddArgs {
     /// Send no commit statuses from now on.
     #[arg(long, conflicts_with = "status_api")]
     no_status: bool,
-    /// Hold runs for commits from forks until somebody approves them.
-    #[arg(long, value_name = "true|false")]
-    approve_forks: Option<bool>,
-    /// Give its jobs a Docker engine with root instead of a rootless one. This lets everybody who can push to the
-    /// repository become root on the nodes; runs for forks and outside events never get such an engine. false turns
-    /// the rootless engine off too, unless --rootless-docker has chosen otherwise.
-    #[arg(long, value_name = "true|false")]
-    docker: Option<bool>,
-    /// Choose which runs get a rootless Docker engine; trusted means all but those for forks and outside events.
-    #[arg(long, value_name = "off|trusted|all", value_parser = parse_rootless_docker)]
-    rootless_docker: Option<RootlessDockerName>,
-    /// Let other repositories use its actions and workflows, even if it is private. Applies to the
-    /// repositories in --share-with, or else to all with the same owner.
-    #[arg(long, value_name = "true|false")]
-    share_actions: Option<bool>,
-    /// Repository that may use its actions, such as acme/web or 'acme/*'; can be repeated, and replaces the
-    /// list.
-    #[arg(long, value_name = "NAME")]
-    share_with: Vec<String>,
-    /// Branch or full ref to trust like the default branch, such as 'release/*' or 'refs/tags/v*'; can be
-    /// repeated, and replaces the list.
-    #[arg(long, value_name = "PATTERN")]
-    protected_ref: Vec<String>,
-    /// Protect only the default branch from now on, and those that a connected forge protects.
-    #[arg(long, conflicts_with = "protected_ref")]
-    no_protected_ref: bool,
-    /// Repository on the same server that its token or key may fetch as a submodule, such as acme/lib or
-    /// 'acme/*'; can be repeated, and replaces the list.
-    #[arg(long, value_name = "PATH")]
-    submodule: Vec<String>,
-    /// Fetch no other repository with its token or key from now on.
-    #[arg(long, conflicts_with = "submodule")]
-    no_submodule: bool,
-    /// Use separate named volumes for protected refs, and give runs for outside events no named volumes.
-    #[arg(long, value_name = "true|false")]
-    separate_volumes: Option<bool>,
     /// The repository's id on its forge, which jobs see as github.repository_id.
     #[arg(long, value_name = "ID")]
     forge_id: Option<u64>,
@@ -168,39 +128,11 @@ pub struct AddArgs {
     /// Keep its secrets, caches and runs although the URL changes, because it is still the same repository.
     #[arg(long)]
     renamed: bool,
-    /// Let everybody read its status badges, without a token.
-    #[arg(long, value_name = "true|false")]
-    public_badges: Option<bool>,
-    /// Start jobs from a snapshot of their set-up; an unpinned package may then be a day old.
-    #[arg(long, value_name = "true|false")]
-    reuse_setup: Option<bool>,
-    /// Retry a job once if all its failed tests are known to be flaky.
-    #[arg(long, value_name = "true|false")]
-    retry_flaky: Option<bool>,
-    /// Cancel the runs that a newer commit replaces, unless they may deploy or their branch is protected.
-    #[arg(long, value_name = "true|false")]
-    cancel_replaced: Option<bool>,
-    /// Build each pull request as merged into its base, rather than its head.
-    #[arg(long, value_name = "true|false")]
-    build_merge: Option<bool>,
-    /// Name the commit statuses of its merge queue like those of pull requests.
-    #[arg(long, value_name = "true|false")]
-    share_status_names: Option<bool>,
-    /// Send a commit status for each job too, so that single jobs can be required.
-    #[arg(long, value_name = "true|false")]
-    job_statuses: Option<bool>,
-    /// Send the status `troupe`, which covers all workflows of a commit.
-    #[arg(long, value_name = "true|false")]
-    combined_status: Option<bool>,
-    /// Allow shells in its jobs [default: true].
-    #[arg(long, value_name = "true|false")]
-    shells: Option<bool>,
-    /// Allow trials [default: true].
-    #[arg(long, value_name = "true|false")]
-    trials: Option<bool>,
     /// Store tokens and keys without trying them.
     #[arg(long)]
     no_check: bool,
+    #[command(flatten)]
+    options: OptionArgs,
 }
 
 impl AddArgs {
@@ -216,39 +148,16 @@ impl AddArgs {
         Ok(dto::PutRepo {
             clone_url,
             webhook_secret: self.secret,
-            labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
             token: file(&self.token_file)?.map(Some).or(cleared.clone()),
             ssh_key: file(&self.ssh_key_file)?.map(Some).or(cleared),
             statuses,
-            approve_forks: self.approve_forks,
-            docker: self.docker,
-            rootless_docker: self.rootless_docker,
-            shares_actions: self.share_actions,
-            public_badges: self.public_badges,
-            reuse_setup: self.reuse_setup,
-            retry_flaky: self.retry_flaky,
-            cancel_replaced: self.cancel_replaced,
-            builds_merge: self.build_merge,
-            shares_status_names: self.share_status_names,
-            job_statuses: self.job_statuses,
-            combined_status: self.combined_status,
             poll_seconds: self.poll,
-            shells: self.shells,
-            trials: self.trials,
-            protected_refs: (self.no_protected_ref || !self.protected_ref.is_empty())
-                .then_some(self.protected_ref),
-            submodules: (self.no_submodule || !self.submodule.is_empty()).then_some(self.submodule),
-            shares_actions_with: Some(self.share_with).filter(|users| !users.is_empty()),
-            separate_volumes: self.separate_volumes,
             forge_id: self.forge_id,
             forge_owner_id: self.forge_owner_id,
             renamed: self.renamed,
+            options: self.options.0,
         })
     }
-}
-
-fn parse_rootless_docker(text: &str) -> Result<RootlessDockerName, &'static str> {
-    serde_json::from_value(text.into()).map_err(|_| "expected off, trusted or all")
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
@@ -303,7 +212,7 @@ async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failu
     if !body.renamed && !json && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await? {
         return Ok(EXIT_REFUSED);
     }
-    let answer = super::repo_options::put_repo(client, &name, &body).await?;
+    let answer = repo_options::put_repo(client, &name, &body).await?;
     let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
     let done = if existed { "changed" } else { "added" };
     output::print_result(&answer, &format!("repository {name} is {done}{hooks}"), json)?;
@@ -314,8 +223,8 @@ async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failu
              caches, runs and rights; --renamed would have kept them",
         );
     }
-    let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
-    if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
+    let has_access_list = body.options.values().any(|(row, _)| is_access_list(row.key()));
+    if !json && (has_access_list || body.options.get(&SHARES_ACTIONS) == Some(true)) {
         table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;
     }
     if !dropped_secrets.is_empty() {
@@ -362,7 +271,7 @@ async fn list(client: &Client, limit: Limit, json: bool) -> Result<(), Failure> 
         "last_status",
     ];
     let row = |repo: RepoView| {
-        let labels = table::or_dash(Some(&repo.labels.join(",")));
+        let labels = table::or_dash(Some(&repo.options.get(&LABELS).join(",")));
         let statuses = table::or_dash(repo.statuses.map(|to| to.forge).as_deref());
         let age = times::age(Some(repo.created_at));
         let mut row = vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age];
@@ -409,26 +318,10 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
             "statuses",
             repo.statuses.as_ref().map_or("none".to_owned(), |to| format!("{} at {}", to.forge, to.api_url)),
         ),
-        ("labels", repo.labels.join(", ")),
+        ("public", repo.public.to_string()),
     ];
-    let switches = [
-        ("approve forks", repo.approve_forks),
-        ("build merge", repo.builds_merge),
-        ("job statuses", repo.job_statuses),
-        ("combined status", repo.combined_status),
-        ("share status names", repo.shares_status_names),
-        ("public", repo.public),
-        ("public badges", repo.public_badges),
-        ("reuse set-up", repo.reuse_setup),
-        ("retry flaky", repo.retry_flaky),
-        ("cancel replaced", repo.cancel_replaced),
-        ("docker", repo.docker),
-        ("shells", !repo.shells_off),
-        ("trials", !repo.trials_off),
-        ("separate volumes", repo.separate_volumes),
-    ];
-    fields.extend(switches.map(|(name, value)| (name, value.to_string())));
-    fields.push(("rootless docker", domain::RootlessDocker::from(repo.rootless_docker).as_str().to_owned()));
+    let options = repo_options::fields(&repo.options, |key| !is_access_list(key));
+    fields.extend(options.iter().map(|(name, value)| (name.as_str(), value.clone())));
     fields.push(("edition", table::or_dash(Some(repo.edition.as_str()).filter(|name| !name.is_empty()))));
     fields.extend(rights_fields(repo));
     let dto::Contacts { webhook, fetch, status, unsigned_request, deployment } = &repo.contacts;
@@ -444,6 +337,10 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     table::print_fields(&fields)
 }
 
+fn is_access_list(key: &str) -> bool {
+    [PROTECTED_REFS.row.key(), SUBMODULES.row.key(), SHARES_ACTIONS_WITH.row.key()].contains(&key)
+}
+
 /// Formats the repository's access lists: protected refs, private submodules, and who may use its actions.
 fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
     let list = |list: Option<&[String]>| match list {
@@ -451,16 +348,16 @@ fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
         Some([]) => "none".to_owned(),
         Some(names) => names.join(", "),
     };
-    let others =
-        Some(domain::full_refs(&[&repo.protected_refs[..], &repo.forge_protected_branches].concat()))
-            .filter(|refs| !refs.is_empty());
-    let users = if repo.shares_actions { repo.shares_actions_with.as_deref() } else { Some(&[][..]) };
+    let protected = [repo.options.get(&PROTECTED_REFS), repo.forge_protected_branches.clone()].concat();
+    let others = Some(domain::full_refs(&protected)).filter(|refs| !refs.is_empty());
+    let is_sharing = repo.options.get(&SHARES_ACTIONS);
+    let users = if is_sharing { repo.options.get(&SHARES_ACTIONS_WITH) } else { Some(Vec::new()) };
     [
         (
             "protected refs",
             format!("the default branch{}", others.map(|refs| format!(", {refs}")).unwrap_or_default()),
         ),
-        ("private submodules", list(repo.submodules.as_deref())),
-        ("actions shared with", list(users)),
+        ("private submodules", list(repo.options.get(&SUBMODULES).as_deref())),
+        ("actions shared with", list(users.as_deref())),
     ]
 }

@@ -6,6 +6,7 @@ use api::request::Request;
 use api::{Answer, Api, Code, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cluster_state::options::PUBLIC_BADGES;
 use common::text::rfc3339;
 use domain::{RefResult, RefVerdict, RepoName, RunId, Timestamp};
 use maud::{Markup, PreEscaped, html};
@@ -34,7 +35,7 @@ async fn authenticate(api: &Api, request: &Request) -> Result<Option<Caller>, Pr
 pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let name: RepoName = parse("repository", file.strip_suffix(".svg").ok_or_else(no_page)?)?;
     let mut queries = api.queries(None);
-    if !queries.find_repo(&name).is_some_and(|(_, repo)| *repo.public_badges) {
+    if !queries.find_repo(&name).is_some_and(|(_, repo)| PUBLIC_BADGES.get(repo)) {
         queries = api.queries(Some(&authenticate(api, request).await?.unwrap_or_else(Caller::anonymous)));
     }
     // Use one error for both cases, so that anonymous users cannot tell which repositories exist.

@@ -25,7 +25,7 @@ pub(crate) fn image_name(image: &str) -> String {
 pub(crate) fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<String> {
     match lack {
         Lack::Tool(tool) => Some(tool_remedy(tool, inputs, repo)),
-        Lack::Docker => match repo.docker_access(&inputs.event) {
+        Lack::Docker => match cluster_state::docker_access(repo, &inputs.event) {
             DockerAccess::Denied(why) => Some(format!("this job has no Docker engine: {why}")),
             DockerAccess::Rootful | DockerAccess::Rootless => None,
         },

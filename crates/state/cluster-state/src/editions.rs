@@ -1,6 +1,6 @@
 //! Finds the defaults that the cluster and its repositories have (docs/adr/0051).
 
-use domain::{Capability, Edition, NewDefault, Release, Repo, RepoId};
+use domain::{Capability, Edition, NewDefault, Preset, Release, Repo, RepoId};
 
 use crate::JobView;
 
@@ -13,23 +13,28 @@ impl JobView {
 
     #[must_use]
     pub fn has_default(&self, repo: &Repo, default: NewDefault) -> bool {
-        repo.has(default) || default.is_imposed_by(self.release())
+        self.preset(repo.edition(), *repo.kept_release).has(default)
     }
 
     /// Like `has_default`, for a default of the whole cluster.
     #[must_use]
     pub fn cluster_has(&self, default: NewDefault) -> bool {
-        self.edition().has(default) || default.is_imposed_by(self.kept_release().unwrap_or(self.release()))
+        self.preset(self.edition(), self.kept_release()).has(default)
     }
 
-    /// Returns the release whose imposed defaults the repository has, if that is newer than its edition.
+    /// The kept release is recorded only when the cluster agrees on 0.5. Until then, the agreed release decides.
+    fn preset(&self, edition: Edition, kept_release: Option<Release>) -> Preset {
+        Preset::from_stored(edition, kept_release.or(Some(self.release())))
+    }
+
+    /// Returns the release that has changed the preset of the repository, if that is newer than its edition.
     #[must_use]
     pub fn kept_release_of(&self, repo: &Repo) -> Option<Release> {
         let release = repo.kept_release.unwrap_or(self.release());
         (repo.edition().release() < release && !release.has(Capability::StrictEditions)).then_some(release)
     }
 
-    /// Returns the release whose imposed defaults the cluster and its new repositories keep.
+    /// Returns the release that has changed the preset of the cluster and of its new repositories.
     #[must_use]
     pub fn kept_release(&self) -> Option<Release> {
         self.recorded_kept_release().get(&()).copied()

@@ -3,6 +3,7 @@
 use domain::{AttemptId, Flake, Job, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel};
 
 use crate::ClusterState;
+use crate::options::RETRY_FLAKY;
 use crate::test_outcomes::hash_text;
 
 impl ClusterState {
@@ -57,7 +58,7 @@ impl ClusterState {
     }
 
     fn qualifies_for_flaky_retry(&self, id: JobId, job: &Job) -> bool {
-        let is_chosen = |repo: &RepoId| self.repos.get(repo).is_some_and(|repo| *repo.retries_flaky);
+        let is_chosen = |repo: &RepoId| self.repos.get(repo).is_some_and(|repo| RETRY_FLAKY.get(repo));
         let Some(repo) = self.repo_of(id.run).filter(is_chosen) else { return false };
         job.failures == 0
             && job.losses + 1 < job.retry.attempts

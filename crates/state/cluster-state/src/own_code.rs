@@ -8,6 +8,7 @@ use domain::{
 };
 
 use crate::ClusterState;
+use crate::options::{DOCKER, SHELLS, TRIALS};
 
 const ROOTFUL: &str = "allowed a Docker engine that runs as root";
 
@@ -20,7 +21,7 @@ impl ClusterState {
     pub fn check_shell_right(&self, id: JobId, token: TokenId) -> Result<(), Refusal> {
         let refuse = |state, wanted| Err(refusal(format!("job {id}"), state, wanted));
         let repo = self.repo_of(id.run).and_then(|repo| self.repos.get(&repo));
-        if repo.is_some_and(|repo| *repo.trust.forbids_shells) {
+        if repo.is_some_and(|repo| !SHELLS.get(repo)) {
             return refuse("in a repository whose shells are turned off", "opening one");
         }
         if self.has_approved_open_job(token, id.run) {
@@ -47,9 +48,9 @@ impl ClusterState {
             self.cannot_push(token, repo)
                 && self.token_allows(token, Right::Admin, Subject::Repo(id)).is_err()
         };
-        if *repo.trust.forbids_trials {
+        if !TRIALS.get(repo) {
             refuse("set to take no trials", "starting one")
-        } else if *repo.docker && token.is_some_and(is_limited) {
+        } else if DOCKER.get(repo) && token.is_some_and(is_limited) {
             refuse(ROOTFUL, "a trial of a service token without the right admin")
         } else {
             Ok(())
@@ -71,7 +72,7 @@ impl ClusterState {
         } else if may_write && run.event.may_use(Resource::WritingToken) {
             Some("allowed a token that writes")
         } else {
-            (*repo.docker && run.event.may_use(Resource::Engine)).then_some(ROOTFUL)
+            (DOCKER.get(repo) && run.event.may_use(Resource::Engine)).then_some(ROOTFUL)
         }
     }
 
@@ -80,9 +81,8 @@ impl ClusterState {
     #[must_use]
     pub fn tokens_that_reach_secrets(&self) -> Vec<&Token> {
         let is_exposed = |(id, repo): &(&RepoId, &Repo)| {
-            let has_shell_with_secrets =
-                !*repo.trust.forbids_shells && !self.secrets_for(**id, None).is_empty();
-            let has_root = *repo.docker && !(*repo.trust.forbids_shells && *repo.trust.forbids_trials);
+            let has_shell_with_secrets = SHELLS.get(repo) && !self.secrets_for(**id, None).is_empty();
+            let has_root = DOCKER.get(repo) && (SHELLS.get(repo) || TRIALS.get(repo));
             !repo.edition().has(NewDefault::TokensReadNoSecrets) && (has_shell_with_secrets || has_root)
         };
         let mut tokens = self.tokens_of(None).filter(|(_, token)| token.right == Right::Submit).peekable();

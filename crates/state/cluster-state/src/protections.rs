@@ -2,11 +2,11 @@
 //! needs to know what it lifts.
 
 use domain::{
-    Environment, ListedJobs, Repo, RepoId, RepoSettings, RootlessDocker, SecretLimits, Shadow, StoredList,
-    StoredMode, StoredSetting, WorkflowPolicy,
+    Environment, ListedJobs, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList, StoredMode,
+    StoredSetting, WorkflowPolicy,
 };
 
-use crate::{ClusterState, ValueScope, setting_changes};
+use crate::{ClusterState, ValueScope, options, setting_changes};
 
 /// Returns a sentence for each protection that `before` has and `after` lacks. What goes with its repository or its secret
 /// protects nothing any more, and is left out. Cost: O(repositories + their settings).
@@ -212,41 +212,32 @@ fn of_policy(old: &WorkflowPolicy, new: Option<&WorkflowPolicy>) -> Vec<&'static
 }
 
 fn of_repo(old: &Repo, new: &Repo) -> Vec<&'static str> {
-    let is_for_all = |repo: &Repo| repo.rootless_docker() == RootlessDocker::All;
-    those_that_apply([
-        (old.approve_forks && !new.approve_forks, "runs the pull requests of forks without approval"),
-        (!*old.docker && *new.docker, "lets its jobs become root on their nodes"),
-        (!is_for_all(old) && is_for_all(new), "gives a Docker engine to forks and outside events"),
-        (
-            old.trust.separates_volumes && !new.trust.separates_volumes,
-            "shares volumes between branches and protected refs",
-        ),
-        (
-            matches_more(&old.trust.protected_refs, &new.trust.protected_refs),
-            "trusts other refs like its default branch",
-        ),
-        (*old.trust.forbids_shells && !*new.trust.forbids_shells, "allows shells"),
-        (*old.trust.forbids_trials && !*new.trust.forbids_trials, "allows trials"),
-    ])
+    options::all().filter_map(|row| row.lifted(old, new, false)).collect()
+}
+
+pub(crate) fn trusts_more_refs(old: &Repo, new: &Repo) -> bool {
+    matches_more(&old.trust.protected_refs, &new.trust.protected_refs)
+}
+
+pub(crate) fn fetches_more(old: &Repo, new: &Repo) -> bool {
+    new.trust.submodules.is_some()
+        && allows_more(old.trust.submodules.as_ref(), new.trust.submodules.as_ref())
+}
+
+pub(crate) fn shares_with_more(old: &Repo, new: &Repo) -> bool {
+    let keeps_sharing = *old.shares_actions && *new.shares_actions && new.trust.action_users.is_some();
+    keeps_sharing && allows_more(old.trust.action_users.as_ref(), new.trust.action_users.as_ref())
 }
 
 fn of_repo_in_file(old: &RepoSettings, new: &RepoSettings) -> Vec<&'static str> {
     let gets_secrets = |shadow: Option<Shadow>| shadow.is_none_or(|shadow| shadow.has_secrets);
-    let is_wider = |old: &Option<Vec<String>>, new: &Option<Vec<String>>| {
-        new.is_some() && allows_more(old.as_ref(), new.as_ref())
-    };
-    let shares_more =
-        !*old.repo.shares_actions || is_wider(&old.repo.trust.action_users, &new.repo.trust.action_users);
-    those_that_apply([
-        (*new.repo.public_badges && !*old.repo.public_badges, "shows its badges to anyone"),
+    let mut lifted = those_that_apply([
         (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
         (new.repo.edition() < old.repo.edition(), "gets the defaults of an older edition"),
         (old.shadow.is_some() && new.shadow.is_none(), "leaves the shadow, so its jobs deploy"),
         (gets_secrets(new.shadow) && !gets_secrets(old.shadow), "gives secrets to its jobs"),
-        (*new.repo.shares_actions && shares_more, "lets other repositories read its actions"),
-        (
-            is_wider(&old.repo.trust.submodules, &new.repo.trust.submodules),
-            "fetches other repositories with its credentials",
-        ),
-    ])
+    ]);
+
+    lifted.extend(options::all().filter_map(|row| row.lifted(&old.repo, &new.repo, true)));
+    lifted
 }

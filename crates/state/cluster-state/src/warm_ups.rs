@@ -12,6 +12,7 @@ use domain::{
 };
 
 use crate::ClusterState;
+use crate::options::REUSE_SETUP;
 
 /// These three limits count the requests whose keys are stored, which are those of the last day.
 const MAX_PER_JOB: usize = 12;
@@ -161,7 +162,7 @@ impl ClusterState {
     fn has_own_compiler_cache(&self, repo: RepoId, job: JobId, run: &Run) -> bool {
         let caches_tools =
             |spec: JobSpec| spec.steps.iter().any(|step| !step.action.cached_tools().is_empty());
-        self.repos.get(&repo).is_some_and(|repo| *repo.reuses_setup)
+        self.repos.get(&repo).is_some_and(|repo| REUSE_SETUP.get(repo))
             && self.job_spec(job).ok().flatten().is_some_and(caches_tools)
             && self.caches_of(repo).any(|(_, entry)| entry.scope == run.event.git_ref)
     }

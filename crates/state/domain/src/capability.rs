@@ -234,6 +234,12 @@ capabilities! {
         /// A job that has started cold can cause a warm-up of its base branch.
         WarmUps,
     }
+    SIXTH {
+        /// People get mail about their runs in every edition.
+        MailInEveryEdition,
+        /// A repository stores the options that have no field of their own.
+        OptionTable,
+    }
 }
 
 impl Release {

@@ -1,8 +1,8 @@
-//! Decides which Docker engine a job gets (docs/adr/0024).
+//! The kinds of Docker engines that a job can get (docs/adr/0024).
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Edition, Event, NewDefault, Repo, RepoName, Resource, TrustLevel};
+use crate::{Edition, RepoName, TrustLevel};
 
 /// Which runs of a repository get a rootless engine. The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -52,28 +52,4 @@ pub enum DockerDenial {
          `troupe repo add {repo} --rootless-docker all`"
     )]
     LowTrust { repo: RepoName, level: TrustLevel },
-}
-
-impl Repo {
-    /// Returns the administrator's choice, or else the default of the repository's edition.
-    #[must_use]
-    pub fn rootless_docker(&self) -> RootlessDocker {
-        let is_default = self.edition().has(NewDefault::RootlessDocker);
-        let default = if is_default { RootlessDocker::Trusted } else { RootlessDocker::Off };
-        self.chosen_rootless_docker.unwrap_or(default)
-    }
-
-    #[must_use]
-    pub fn docker_access(&self, event: &Event) -> DockerAccess {
-        let is_trusted = event.may_use(Resource::Engine);
-        let repo = self.name.clone();
-        DockerAccess::Denied(match self.rootless_docker() {
-            _ if *self.docker && is_trusted => return DockerAccess::Rootful,
-            RootlessDocker::All => return DockerAccess::Rootless,
-            RootlessDocker::Trusted if is_trusted => return DockerAccess::Rootless,
-            _ if !is_trusted => DockerDenial::LowTrust { repo, level: event.trust() },
-            _ if self.chosen_rootless_docker.is_some() => DockerDenial::TurnedOff { repo },
-            _ => DockerDenial::OldEdition { repo, edition: self.edition() },
-        })
-    }
 }

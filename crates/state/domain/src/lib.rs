@@ -19,6 +19,7 @@ pub mod limits;
 mod model;
 pub mod names;
 mod network;
+mod new_default;
 pub mod planted_bugs;
 mod purpose;
 mod queue;
@@ -46,6 +47,7 @@ pub use ids::*;
 pub use influence::*;
 pub use model::*;
 pub use network::*;
+pub use new_default::*;
 pub use planted_bugs::Rule;
 #[cfg(feature = "test-faults")]
 pub use planted_bugs::{lift_rule, plant as plant_bugs, plant_divergence};

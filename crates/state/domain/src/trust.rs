@@ -394,12 +394,6 @@ pub struct TrustSettings {
 }
 
 impl TrustSettings {
-    /// Lets the repositories of the same owner use the actions, unless their users are listed already.
-    pub fn share_actions_with_owner(&mut self, name: &RepoName) {
-        let owner = name.as_str().rsplit_once('/').map(|(owner, _)| format!("{owner}/*"));
-        self.action_users.get_or_insert_with(|| owner.into_iter().collect());
-    }
-
     /// Validates the settings. The error holds the name of the invalid field and the reason.
     pub fn check(&self) -> Result<(), (&'static str, AllowListError)> {
         let names = |list: &Option<Vec<String>>| names::check_patterns(list.as_deref().unwrap_or_default());

@@ -13,6 +13,7 @@ mod trigger;
 use std::rc::Rc;
 
 use client::workflow_run::{Args, artifacts, follow, print_result, reduce_to_job, secrets, working_tree};
+use cluster_state::options::{APPROVE_FORKS, BUILDS_MERGE, DOCKER, REUSE_SETUP};
 use common::error::Cause;
 use domain::{DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
 use sha2::{Digest as _, Sha256};
@@ -181,9 +182,13 @@ async fn start_run(node: &NodeHandle, request: RunRequest) -> Result<(RunId, Git
         |path: &[&str]| workflow::contexts::text_at(&payload, &[&["repository"], path].concat());
     let name = Some(repository_field(&["full_name"])).filter(|name| name.contains('/'));
     let repo = &name.and_then(|name| name.parse().ok()).unwrap_or_else(|| checkout.name.clone());
+    let mut options = dto::ChosenOptions::default();
+    if has_rootful_engine {
+        options.set(&DOCKER, true);
+    }
     let body = dto::PutRepo {
         clone_url: git_server.url.clone(),
-        docker: has_rootful_engine.then_some(true),
+        options,
         forge_id: repository_field(&["id"]).parse().ok(),
         forge_owner_id: repository_field(&["owner", "id"]).parse().ok(),
         ..dto::PutRepo::default()
@@ -196,20 +201,18 @@ async fn start_run(node: &NodeHandle, request: RunRequest) -> Result<(RunId, Git
 async fn register(
     node: &NodeHandle,
     repo: &RepoName,
-    body: dto::PutRepo,
+    mut body: dto::PutRepo,
     secrets: Vec<(String, String)>,
     variables: &[(String, String)],
 ) -> Result<(), Failure> {
     let client = &node.client;
-    let body = dto::PutRepo {
-        webhook_secret: Some(format!("{:032x}", rand::random::<u128>())),
-        approve_forks: Some(false),
-        // Build the working tree itself, not a merge with the pull request's base.
-        builds_merge: Some(false),
-        // The node ends with this run, so no later job could use a snapshot.
-        reuse_setup: Some(false),
-        ..body
-    };
+    body.webhook_secret = Some(format!("{:032x}", rand::random::<u128>()));
+    body.options.set(&APPROVE_FORKS, false);
+    // Build the working tree itself, not a merge with the pull request's base.
+    body.options.set(&BUILDS_MERGE, false);
+    // The node ends with this run, so no later job could use a snapshot.
+    body.options.set(&REUSE_SETUP, false);
+
     client.call_with(&PutRepo { repo: repo.to_string() }, &body).await?;
     for (secret, value) in secrets {
         let operation = PutSecret { repo: repo.to_string(), secret, environment: None };

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use cluster_state::options::BUILDS_MERGE;
 use cluster_state::{Ancestry, Arrival, ClusterState};
 use common::text::shorten;
 use domain::{
@@ -303,7 +304,7 @@ impl DeliveryReader<'_> {
     /// Returns whether the event is for a pull request, and the runs build its merge with the base instead of its
     /// head.
     fn builds_merge(&self) -> bool {
-        self.repo.checks.builds_merge && self.delivery.event.kind.builds_pull_request()
+        BUILDS_MERGE.get(self.repo) && self.delivery.event.kind.builds_pull_request()
     }
 
     async fn current_commit(&self, git_ref: &str) -> Result<String, Error> {

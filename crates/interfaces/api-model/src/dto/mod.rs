@@ -38,6 +38,7 @@ mod pools;
 mod queue;
 mod reasons;
 mod rebuilds;
+mod repo_options;
 mod repos;
 mod requirements;
 mod run_origin;
@@ -108,9 +109,9 @@ pub use policy_error::InvalidPolicy;
 pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolTrust, PoolView, WorkerSampleView};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use rebuilds::{RebuildResult, RebuildView};
+pub use repo_options::{ChosenOptions, OptionError, OptionsView, RepoOptions};
 pub use repos::{
-    PutRepo, PutRepoReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, RootlessDockerName, STATUS_FORGES,
-    StatusesView,
+    PutRepo, PutRepoReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, STATUS_FORGES, StatusesView,
 };
 pub use requirements::RequirementsView;
 pub use run_origin::dispatch_inputs;

@@ -91,15 +91,3 @@ pub struct FieldChange {
     /// The value afterwards; null if it is not set.
     pub new: Value,
 }
-
-/// The options that a repository's maintainers may change. An omitted one keeps its value.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct RepoOptions {
-    /// True if jobs start from a snapshot of their set-up.
-    pub reuse_setup: Option<bool>,
-    /// True to retry a job once if all its failed tests are known to be flaky.
-    pub retry_flaky: Option<bool>,
-    /// True to cancel the runs that a push replaces.
-    pub cancel_replaced: Option<bool>,
-}

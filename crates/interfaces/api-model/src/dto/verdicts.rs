@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use cluster_state::options::COMBINED_STATUS;
 use cluster_state::{ClusterState, ResultRun, StatusResult, VerdictGap, WorkResult};
 use domain::{EventKind, Outcome, RepoId, Run, RunId};
 use schemars::JsonSchema;
@@ -136,7 +137,7 @@ impl VerdictView {
             commit: commit.to_owned(),
             state: state_name(verdict.result),
             result: verdict.result.as_str().to_owned(),
-            combined_status: record.is_some_and(|repo| *repo.checks.has_combined_status),
+            combined_status: record.is_some_and(|repo| COMBINED_STATUS.get(repo)),
             workflows: verdict.works.iter().map(|work| WorkflowResultView::from_work(state, work)).collect(),
             followers: followers
                 .iter()

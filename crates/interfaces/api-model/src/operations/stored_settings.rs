@@ -3,7 +3,8 @@
 use crate::declaration::operation;
 use crate::declaration::parameters::flag;
 use crate::dto::PutRepoReply;
-use crate::dto::stored_settings::{RepoOptions, SettingsExport, SettingsReport, WantedSettings};
+use crate::dto::RepoOptions;
+use crate::dto::stored_settings::{SettingsExport, SettingsReport, WantedSettings};
 
 operation! {
     /// Export the stored settings, without secrets

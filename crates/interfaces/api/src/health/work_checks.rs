@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
+use cluster_state::options::{SEPARATE_VOLUMES, SHARES_ACTIONS};
 use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
 use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
@@ -180,12 +181,12 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
             "`--submodule PATH` or `--no-submodule`",
         ),
         notice(
-            |repo| *repo.shares_actions && repo.trust.action_users.is_none(),
+            |repo| SHARES_ACTIONS.get(repo) && repo.trust.action_users.is_none(),
             "every repository can read {} as an action",
             "`--share-with NAME`",
         ),
         notice(
-            |repo| !repo.trust.separates_volumes,
+            |repo| !SEPARATE_VOLUMES.get(repo),
             "branches, Dependabot and outside events of {} can write to the named volumes of protected refs",
             "`--separate-volumes true`",
         ),

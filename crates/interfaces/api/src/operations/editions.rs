@@ -1,5 +1,6 @@
 //! Shows the editions of the cluster and its repositories, and switches them.
 
+use cluster_state::options::changes_in_edition;
 use domain::{Capability, Edition, names};
 
 use crate::call::Call;
@@ -43,7 +44,7 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
     for (name, id) in queries.repo_names() {
         let is_chosen =
             input.repos.is_empty() || input.repos.iter().any(|one| names::matches(one, name.as_str()));
-        let differs = |repo: &domain::Repo| repo.edition() != to || !repo.changes_in_edition(to).is_empty();
+        let differs = |repo: &domain::Repo| repo.edition() != to || !changes_in_edition(repo, to).is_empty();
         if let Some(repo) = queries.repo(*id).filter(|repo| is_chosen && differs(repo)) {
             ids.push(*id);
             repos.push(EditionChangesView::new(repo, to));

@@ -1,15 +1,17 @@
 //! Validates a repository's registration, encrypts its secrets, and fills in omitted fields from the existing
 //! registration.
 
+use cluster_state::options::{
+    self, DOCKER, LABELS, ROOTLESS_DOCKER, SHARES_ACTIONS, SHARES_ACTIONS_WITH, SUBMODULES,
+};
 use domain::{
-    CheckSettings, CloneCredential, Edition, ForgeAccess, NewDefault, Repo, RepoId, RepoName, RootlessDocker,
-    Sealed, StatusApi, TrustSettings, is_same_source,
+    CloneCredential, Edition, ForgeAccess, Repo, RepoId, RepoName, Sealed, StatusApi, is_same_source,
 };
 use git::CloneUrl;
 use secrets::Purpose;
 
 use crate::dto::names::check_labels;
-use crate::dto::{PutRepo, PutStatuses, STATUS_FORGES};
+use crate::dto::{ChosenOptions, PutRepo, PutStatuses, STATUS_FORGES};
 use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
 
@@ -26,7 +28,7 @@ pub(crate) fn put_command(
     input: PutRepo,
     before: Option<&Repo>,
 ) -> Result<state_machine::PutRepo, Problem> {
-    check_labels(input.labels.as_deref().unwrap_or_default())
+    check_labels(&input.options.get(&LABELS).unwrap_or_default())
         .map_err(|why| Problem::invalid("labels", why))?;
     let url = CloneUrl::parse(&input.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
     let seal = |purpose: Purpose<'_>, text: &str| {
@@ -45,75 +47,65 @@ pub(crate) fn put_command(
             Some(status_api(input, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
         }
     };
-    // Inherit the security settings only if the URL still leads to the same repository. Different people may
-    // be able to push to another repository.
+
     let same_source =
         before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
-    let approve_forks = input.approve_forks.or(same_source.map(|repo| repo.approve_forks)).unwrap_or(true);
-    let docker = input.docker.or(same_source.map(|repo| *repo.docker)).unwrap_or(false);
-    // A choice to allow more does not pass to another repository, but one to allow nothing does.
-    let known = before.and_then(|repo| *repo.chosen_rootless_docker);
-    let known = known.filter(|runs| same_source.is_some() || *runs == RootlessDocker::Off);
-    // Programs of release 0.3 turn all Docker off with `docker`.
-    let has_default = before.map_or(edition, Repo::edition).has(NewDefault::RootlessDocker);
-    let refused = (has_default && input.docker == Some(false)).then_some(RootlessDocker::Off);
-    let rootless_docker = input.rootless_docker.map(RootlessDocker::from).or(known).or(refused);
-    let names_users =
-        input.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
-    let shares_actions = input
-        .shares_actions
-        .or(names_users)
-        .or(same_source.map(|repo| *repo.shares_actions))
-        .unwrap_or(false);
-    let public_badges = input.public_badges.or(same_source.map(|repo| *repo.public_badges)).unwrap_or(false);
-    let defaults = edition.settings_of_new_repo(name);
-    let may_reuse = before.is_none_or(|repo| *repo.reuses_setup) && defaults.reuses_setup;
-    let reuses_setup = input.reuse_setup.or(same_source.map(|repo| *repo.reuses_setup)).unwrap_or(may_reuse);
-    let known = before.map_or(defaults.checks, |repo| *repo.checks);
-    let checks = CheckSettings {
-        builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
-        shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
-        has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
-        has_combined_status: input.combined_status.unwrap_or(*known.has_combined_status).into(),
-    };
-    let mut trust = same_source.map_or(defaults.trust, |repo| (*repo.trust).clone());
-    // Like the rules of environments, these grant nothing, and so pass to another repository.
+    let mut repo = Repo::new(name.clone(), url.redacted(), webhook_secret);
+    repo.access = ForgeAccess { clone, status };
+    *repo.poll_seconds = poll_seconds;
+    *repo.recorded_edition = Some(before.map_or(edition, Repo::edition));
+    if let Some(known) = same_source {
+        repo.trust.clone_from(&known.trust);
+    }
+    repo.trust.forge_id = input.forge_id.or(repo.trust.forge_id);
+    repo.trust.forge_owner_id = input.forge_owner_id.or(repo.trust.forge_owner_id);
+
+    options::write_defaults(&mut repo, edition);
     if let Some(before) = before {
-        trust.forbids_shells = before.trust.forbids_shells;
-        trust.forbids_trials = before.trust.forbids_trials;
+        options::inherit(&mut repo, before, same_source.is_some());
     }
-    let begins_to_share = shares_actions && !same_source.is_some_and(|repo| *repo.shares_actions);
-    if begins_to_share && edition.has(NewDefault::ListedActionUsers) {
-        trust.share_actions_with_owner(name);
-    }
-    let labels = input.labels.as_ref().map(|labels| labels.iter().cloned().collect());
+    choose_options(&mut repo, input.options, edition, &url)?;
+
     Ok(state_machine::PutRepo {
-        id: RepoId::from_parts(clock::now(), rand::random()),
-        name: name.clone(),
-        labels: labels.or(before.map(|repo| repo.labels.clone())).unwrap_or_default(),
-        trust: merge_trust(trust, &input, &url)?.into(),
-        clone_url: url.redacted(),
-        webhook_secret,
-        access: ForgeAccess { clone, status },
-        approve_forks,
-        docker: docker.into(),
-        rootless_docker: rootless_docker.into(),
-        shares_actions: shares_actions.into(),
-        public_badges: public_badges.into(),
-        reuses_setup: reuses_setup.into(),
-        retries_flaky: input
-            .retry_flaky
-            .unwrap_or(same_source.is_some_and(|repo| *repo.retries_flaky))
-            .into(),
-        cancels_replaced: input
-            .cancel_replaced
-            .unwrap_or(same_source.is_some_and(|repo| *repo.cancels_replaced))
-            .into(),
-        poll_seconds: poll_seconds.into(),
-        checks: checks.into(),
         renamed: input.renamed.into(),
         expected_version: before.map(|repo| repo.version),
+        ..state_machine::PutRepo::from_record(RepoId::from_parts(clock::now(), rand::random()), repo)
     })
+}
+
+/// Stores the options of a request, and those that follow from them.
+fn choose_options(
+    repo: &mut Repo,
+    mut chosen: ChosenOptions,
+    edition: Edition,
+    url: &CloneUrl,
+) -> Result<(), Problem> {
+    if let Some(Some(submodules)) = chosen.get(&SUBMODULES) {
+        let paths = submodules.iter().map(|text| submodule_path(text, url)).collect::<Result<_, _>>()?;
+        chosen.set(&SUBMODULES, Some(paths));
+    }
+
+    let names_users = chosen.get(&SHARES_ACTIONS_WITH).flatten().is_some_and(|users| !users.is_empty());
+    if names_users && chosen.get(&SHARES_ACTIONS).is_none() {
+        chosen.set(&SHARES_ACTIONS, true);
+    }
+
+    let was_sharing = SHARES_ACTIONS.get(repo);
+    for (row, value) in chosen.values() {
+        row.set(repo, value);
+    }
+
+    if !was_sharing && SHARES_ACTIONS_WITH.get(repo).is_none() {
+        let users = SHARES_ACTIONS_WITH.row.default_in(edition).value(repo);
+        SHARES_ACTIONS_WITH.row.set(repo, &users);
+    }
+
+    // Programs of release 0.3 turn all Docker off with `docker`.
+    let has_default_engine = ROOTLESS_DOCKER.row.choice(repo).is_null() && ROOTLESS_DOCKER.get(repo) != "off";
+    if has_default_engine && chosen.get(&DOCKER) == Some(false) {
+        ROOTLESS_DOCKER.row.set(repo, &"off".into());
+    }
+    Ok(())
 }
 
 fn webhook_secret(input: &PutRepo, before: Option<&Repo>, seal: Seal<'_>) -> Result<Sealed, Problem> {
@@ -135,29 +127,16 @@ fn webhook_secret(input: &PutRepo, before: Option<&Repo>, seal: Seal<'_>) -> Res
     }
 }
 
-fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
-    // Accept URLs as well as paths, because people copy them from `.gitmodules`.
-    let submodule_path = |text: &String| match url.submodule_url(text) {
+/// Accepts URLs as well as paths, because people copy them from `.gitmodules`.
+fn submodule_path(text: &str, url: &CloneUrl) -> Result<String, Problem> {
+    match url.submodule_url(text) {
         Some(other) if other.has_same_origin(url) => Ok(other.repository()),
         Some(other) => {
             let why = format!("{} is on another server, which never gets the credentials", other.redacted());
             Err(Problem::invalid("submodules", why))
         }
         None => Ok(text.trim_matches('/').trim_end_matches(".git").to_lowercase()),
-    };
-    let submodules =
-        input.submodules.as_ref().map(|all| all.iter().map(submodule_path).collect()).transpose()?;
-    Ok(TrustSettings {
-        protected_refs: input.protected_refs.clone().unwrap_or(known.protected_refs),
-        submodules: submodules.or(known.submodules),
-        action_users: input.shares_actions_with.clone().or(known.action_users),
-        separates_volumes: input.separate_volumes.unwrap_or(known.separates_volumes),
-        forge_id: input.forge_id.or(known.forge_id),
-        forge_owner_id: input.forge_owner_id.or(known.forge_owner_id),
-        forbids_shells: input.shells.map_or(known.forbids_shells, |is_on| (!is_on).into()),
-        forbids_trials: input.trials.map_or(known.forbids_trials, |is_on| (!is_on).into()),
-        forge_protected_branches: known.forge_protected_branches,
-    })
+    }
 }
 
 /// Encrypts a secret. Fails if this node has no key, or a key that the other nodes lack.

@@ -1,10 +1,12 @@
 //! Exports and applies the stored settings, and changes a repository's options.
 
+use cluster_state::options;
 use state_machine::SetRepoOptions;
 
 use crate::call::Call;
 use crate::dto::PutRepoReply;
-use crate::dto::stored_settings::{RepoOptions, SettingsExport, SettingsReport};
+use crate::dto::RepoOptions;
+use crate::dto::stored_settings::{SettingsExport, SettingsReport};
 use crate::endpoint::endpoint;
 use crate::problem::{OrProblem as _, Problem};
 use crate::query::Queries;
@@ -37,14 +39,15 @@ endpoint!(PutRepoOptions => put_repo_options);
 
 async fn put_repo_options(call: &mut Call<'_, PutRepoOptions>) -> Result<PutRepoReply, Problem> {
     let repo = call.path_repo()?;
-    let RepoOptions { reuse_setup, retry_flaky, cancel_replaced } = call.body().await?;
-    let command = SetRepoOptions {
-        repo,
-        reuses_setup: reuse_setup,
-        retries_flaky: retry_flaky,
-        cancels_replaced: cancel_replaced,
-    };
+    let RepoOptions(chosen) = call.body().await?;
+    let queries = call.queries();
+    let record = queries.repo(repo).ok_or_else(|| Problem::not_found("repository", &repo))?;
+
+    let entries =
+        chosen.values().map(|(row, value)| (row.key().to_owned(), options::encode(row, record, value)));
+    let command = SetRepoOptions::new(repo, entries.collect());
     call.commit(command.into()).await?;
+
     let name = call.request.path_param("repo")?;
     Ok(PutRepoReply { name, existed: true, dropped_secrets: Vec::new(), replaced: false })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_state::options::DOCKER;
 use cluster_state::{NodeProfile, PoolOffer};
 use domain::{HostRule, ListTarget, ListedJobs, Repo, RepoId, Right, StoredList, StoredMode, Subject, names};
 
@@ -81,7 +82,7 @@ impl Queries {
             ));
         }
         let with_root = repos()
-            .filter(|(_, repo)| is_required && target.jobs != ListedJobs::Outsiders && *repo.docker)
+            .filter(|(_, repo)| is_required && target.jobs != ListedJobs::Outsiders && DOCKER.get(repo))
             .map(|(_, repo)| &repo.name);
         warnings.extend(name_some(with_root).map(|names| {
             format!("the jobs of {names} fail under this list, because `--docker true` would let them lift it; use rootless Docker")

@@ -123,10 +123,9 @@ impl Queries {
         // These can name servers, accounts and private repositories, so they are not for the public.
         if !self.has_right(Right::Read, Subject::Repo(id)) {
             view.contacts = Contacts::default();
-            view.labels = Vec::new();
-            (view.clone_url, view.statuses, view.protected_refs) = Default::default();
-            view.submodules = Some(Vec::new());
-            view.shares_actions_with = Some(Vec::new());
+            view.clone_url.clear();
+            view.statuses = None;
+            view.options.hide_texts();
         }
         view
     }

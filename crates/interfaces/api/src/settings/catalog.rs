@@ -1,15 +1,16 @@
-//! Describes every stored setting. docs/internals/add-a-setting.md says how to add one.
+//! Describes every stored setting, except the options in `cluster_state::options`.
+//! docs/internals/add-a-setting.md says how to add one.
 
 use domain::WebhookFormat;
 
-use super::Editor::{Maintainer, Nobody};
+use super::Editor::Nobody;
 use super::Shape::{Choice, Flag, List, Number, Secret, Table, Text};
 use super::{Field, Kind, Shape, Topic};
 use crate::dto::STATUS_FORGES;
 
 macro_rules! kinds {
     ($($name:ident: $pattern:literal, $topic:ident, $noun:literal, $groups:expr;)*) => {
-        $(pub static $name: Kind = Kind { pattern: $pattern, topic: Topic::$topic, noun: $noun, groups: &$groups };)*
+        $(pub static $name: Kind = Kind { pattern: $pattern, topic: Topic::$topic, noun: $noun, own_groups: &$groups };)*
         pub static KINDS: &[&Kind] = &[$(&$name),*];
     };
 }
@@ -33,8 +34,7 @@ kinds! {
     QUEUE_GROUP: "queue.groups.*", Queue, "group limits", [("", MEMBERS), ("", WEIGHT), ("", LIMITS), ("", JOB_SIZE)];
     QUEUE_LABEL: "queue.labels.*", Queue, "label limits", [("", &[JOBS_AT_ONCE, STARTS]), ("", JOB_SIZE)];
     QUEUE_POOL: "queue.pools.*", Queue, "pool placement", [("", PLACEMENT)];
-    REPO: "repos.*", Repo, "repository",
-        [("Runs", RUNS), ("Checks", CHECKS), ("Trust", TRUST), ("Registration", REGISTRATION), ("", REPO_STATE)];
+    REPO: "repos.*", Repo, "repository", [("Runs", RUNS), ("Registration", REGISTRATION), ("", REPO_STATE)];
     REPO_VARIABLE: "repos.*.variables.*", Variable, "variable", [("", VARIABLE)];
     REPO_SECRET: "repos.*.secrets.*", Secret, "secret", [("", SECRET)];
     REPO_NOTIFICATION: "repos.*.notifications.*", NotificationRule, "notification rule", [("", RULE)];
@@ -52,62 +52,7 @@ const PATTERNS: &str = "Names such as acme/web, or prefixes such as acme/*.";
 const EDITION: Field =
     Field::new("edition", Text, "Edition", "The release whose defaults apply, such as 0.5.");
 
-const RUNS: &[Field] = &[
-    Field::new("reuse_setup", Flag, "Reuse set-ups", "Jobs start from a snapshot, which may be a day old.")
-        .edited_by(Maintainer),
-    Field::new(
-        "retry_flaky",
-        Flag,
-        "Retry flaky tests",
-        "A job is retried once if all its failed tests are known to be flaky. Deployments never are.",
-    )
-    .edited_by(Maintainer),
-    Field::new(
-        "cancel_replaced",
-        Flag,
-        "Cancel replaced runs",
-        "A push cancels the runs that it replaces, unless they may deploy or publish.",
-    )
-    .edited_by(Maintainer),
-    Field::new("enabled", Flag, "Enabled", "The repository starts runs."),
-    Field::new("labels", List, "Labels", "Every job also needs these labels."),
-    EDITION,
-];
-
-const CHECKS: &[Field] = &[
-    Field::new("builds_merge", Flag, "Build the merge", "A pull request is built as merged into its base."),
-    Field::new("combined_status", Flag, "Combined status", "One status covers all workflows of a commit."),
-    Field::new("job_statuses", Flag, "Job statuses", "Each job gets a commit status of its own."),
-    Field::new(
-        "shares_status_names",
-        Flag,
-        "Shared status names",
-        "A merge queue names its statuses like pull requests.",
-    ),
-    Field::new("public_badges", Flag, "Public badges", "Anyone can read the badges.").safe_if(false),
-];
-
-const TRUST: &[Field] = &[
-    Field::new("approve_forks", Flag, "Forks need approval", "Runs for forks wait for a person.")
-        .safe_if(true),
-    Field::new("protected_refs", List, "Protected refs", "They are trusted like the default branch."),
-    Field::new("separate_volumes", Flag, "Separate volumes", "Protected refs get their own named volumes."),
-    Field::new(
-        "rootless_docker",
-        Choice(&["off", "trusted", "all"]),
-        "Rootless Docker",
-        "Which runs get an engine. By default, trusted ones do from edition 0.4 on.",
-    )
-    .optional(),
-    Field::new("docker", Flag, "Docker with root", "Whoever can push can become root on the nodes.")
-        .safe_if(false),
-    Field::new("shells", Flag, "Shells", "People may open shells in its jobs."),
-    Field::new("trials", Flag, "Trials", "People may run their working tree."),
-    Field::new("submodules", List, "Private submodules", "Its credentials may fetch these repositories."),
-    Field::new("shares_actions", Flag, "Shares its actions", "Other repositories may use its actions.")
-        .safe_if(false),
-    Field::new("shares_actions_with", List, "Shares them with", PATTERNS),
-];
+const RUNS: &[Field] = &[Field::new("enabled", Flag, "Enabled", "The repository starts runs."), EDITION];
 
 /// A repository that was enabled through a connection gets these from there.
 pub const REGISTRATION: &[Field] = &[

@@ -1,6 +1,7 @@
 //! The types that describe a setting.
 
-use serde_json::Value;
+use cluster_state::Field;
+use cluster_state::options::{self, Row};
 
 /// Says which commands store a kind. A topic may depend on those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,13 +28,34 @@ pub struct Kind {
     pub topic: Topic,
     /// Completes "Add ..." and "Change ...".
     pub noun: &'static str,
-    /// The fields, in groups with a heading. The heading may be empty.
-    pub groups: &'static [(&'static str, &'static [Field])],
+    /// The fields that are not options of a repository, in groups with a heading. The heading may be empty.
+    pub(super) own_groups: &'static [(&'static str, &'static [Field])],
 }
 
 impl Kind {
+    fn option_groups(&self) -> &'static [(&'static str, &'static [&'static Row])] {
+        if self.topic == Topic::Repo { options::GROUPS } else { &[] }
+    }
+
+    /// Returns all fields, in groups with a heading.
+    pub fn groups(&self) -> Vec<(&'static str, Vec<&'static Field>)> {
+        let mut groups = Vec::new();
+        for (heading, rows) in self.option_groups() {
+            groups.push((*heading, Vec::from_iter(rows.iter().map(|row| &row.field))));
+        }
+
+        for (heading, fields) in self.own_groups {
+            match groups.iter_mut().find(|(known, _)| known == heading && !known.is_empty()) {
+                Some((_, known)) => known.extend(*fields),
+                None => groups.push((*heading, Vec::from_iter(*fields))),
+            }
+        }
+        groups
+    }
+
     pub fn fields(&self) -> impl Iterator<Item = &'static Field> + use<> {
-        self.groups.iter().flat_map(|(_, fields)| *fields)
+        let options = self.option_groups().iter().flat_map(|(_, rows)| *rows).map(|row| &row.field);
+        options.chain(self.own_groups.iter().flat_map(|(_, fields)| *fields))
     }
 
     pub fn field(&self, name: &str) -> Option<&'static Field> {
@@ -50,93 +72,5 @@ impl Kind {
         let mut parts = self.pattern.split('.');
         let fits = path.iter().all(|name| parts.next().is_some_and(|part| part == "*" || part == name));
         fits.then(|| parts.next().unwrap_or_default())
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
-pub struct Field {
-    /// The key in the file and in the audit log. The API's request for the same setting uses it too.
-    pub name: &'static str,
-    pub shape: Shape,
-    pub label: &'static str,
-    pub help: &'static str,
-    /// True if it can be unset, which means something else than being empty.
-    pub is_optional: bool,
-    pub editor: Editor,
-    /// For a flag that grants something: the value that does not. Pruning restores it if the file omits the flag.
-    pub safe_value: Option<bool>,
-}
-
-/// Who gets a field in a form.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Editor {
-    Administrator,
-    /// Also the repository's maintainers.
-    Maintainer,
-    /// A button of its own changes the field, or it follows from others.
-    Nobody,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
-    Flag,
-    /// A whole number from 0 to this limit.
-    Number(u64),
-    Text,
-    Choice(&'static [&'static str]),
-    List,
-    /// Values of one shape, by name.
-    Table(&'static Shape),
-    /// Text that is never exported or shown.
-    Secret,
-}
-
-impl Field {
-    pub(super) const fn new(
-        name: &'static str,
-        shape: Shape,
-        label: &'static str,
-        help: &'static str,
-    ) -> Self {
-        Self { name, shape, label, help, is_optional: false, editor: Editor::Administrator, safe_value: None }
-    }
-
-    pub(super) const fn optional(self) -> Self {
-        Self { is_optional: true, ..self }
-    }
-
-    pub(super) const fn safe_if(self, value: bool) -> Self {
-        Self { safe_value: Some(value), ..self }
-    }
-
-    pub(super) const fn edited_by(self, editor: Editor) -> Self {
-        Self { editor, ..self }
-    }
-}
-
-impl Shape {
-    pub(super) fn accepts(self, value: &Value) -> bool {
-        match self {
-            Self::Flag => value.is_boolean(),
-            Self::Number(limit) => value.as_u64().is_some_and(|number| number <= limit),
-            Self::Text | Self::Secret => value.is_string(),
-            Self::Choice(all) => value.as_str().is_some_and(|text| all.contains(&text)),
-            Self::List => value.as_array().is_some_and(|all| all.iter().all(Value::is_string)),
-            Self::Table(shape) => {
-                value.as_object().is_some_and(|all| all.values().all(|one| shape.accepts(one)))
-            }
-        }
-    }
-
-    /// Completes "expected ...".
-    pub(super) fn expectation(self) -> String {
-        match self {
-            Self::Flag => "true or false, without quotes".to_owned(),
-            Self::Number(limit) => format!("a whole number from 0 to {limit}, without quotes"),
-            Self::Text | Self::Secret => "text in quotes".to_owned(),
-            Self::Choice(all) => format!("one of \"{}\"", all.join("\", \"")),
-            Self::List => "a list of texts, such as [\"a\", \"b\"]".to_owned(),
-            Self::Table(shape) => format!("a table in which each value is {}", shape.expectation()),
-        }
     }
 }

@@ -11,7 +11,8 @@ mod read;
 mod write;
 
 pub(crate) use apply::apply;
-pub use description::{Editor, Field, Kind, Shape, Topic};
+pub use cluster_state::{Editor, Field, Shape};
+pub use description::{Kind, Topic};
 pub use document::to_document;
 pub use key::{Entries, Key, Values};
 pub(crate) use read::{describe_audited_changes, describe_changes, entries_of};

@@ -132,32 +132,17 @@ fn repo_view(settings: &RepoSettings) -> Value {
         Some(Shadow { has_secrets: true }) => "with_secrets",
     };
     let mut view = json!({
-        "reuse_setup": repo.reuses_setup,
-        "retry_flaky": repo.retries_flaky,
-        "cancel_replaced": repo.cancels_replaced,
-        "labels": Vec::from_iter(repo.labels.iter()),
         "edition": repo.edition().as_str(),
-        "builds_merge": repo.checks.builds_merge,
-        "combined_status": repo.checks.has_combined_status,
-        "job_statuses": repo.checks.has_job_statuses,
-        "shares_status_names": repo.checks.shares_status_names,
-        "public_badges": repo.public_badges,
-        "approve_forks": repo.approve_forks,
-        "protected_refs": repo.trust.protected_refs,
-        "separate_volumes": repo.trust.separates_volumes,
-        "rootless_docker": repo.chosen_rootless_docker.map(|runs| runs.as_str()),
-        "docker": repo.docker,
-        "shells": !*repo.trust.forbids_shells,
-        "trials": !*repo.trust.forbids_trials,
-        "submodules": repo.trust.submodules,
-        "shares_actions": repo.shares_actions,
-        "shares_actions_with": repo.trust.action_users,
         "connection": settings.connection,
         "enabled": settings.is_enabled,
         "public": settings.is_public,
         "shadow": shadow,
         "disabled_workflows": settings.disabled_workflows,
     });
+    for row in cluster_state::options::all() {
+        view[row.key()] = row.choice(repo);
+    }
+
     if settings.connection.is_none() {
         let status = repo.access.status.as_ref();
         view["clone_url"] = json!(repo.clone_url);

@@ -31,11 +31,11 @@ impl SettingForm {
     /// `is_shown` gets each field with the heading of its group.
     pub(crate) fn new(kind: &Kind, stored: Values, is_shown: impl Fn(&str, &Field) -> bool) -> Self {
         let mut groups = Vec::new();
-        for (heading, all) in kind.groups {
+        for (heading, all) in kind.groups() {
             let shown = Vec::from_iter(
-                all.iter().filter(|field| field.editor != Editor::Nobody && is_shown(heading, field)),
+                all.into_iter().filter(|field| field.editor != Editor::Nobody && is_shown(heading, field)),
             );
-            groups.extend((!shown.is_empty()).then_some((*heading, shown)));
+            groups.extend((!shown.is_empty()).then_some((heading, shown)));
         }
         Self { groups, stored }
     }
@@ -200,7 +200,7 @@ fn parse(name: &str, shape: Shape, text: &str) -> Result<Value, Problem> {
 }
 
 /// Renders the entries of a `dl.facts`.
-pub(crate) fn facts(all: &[Field], values: &Values) -> Markup {
+pub(crate) fn facts(all: &[&Field], values: &Values) -> Markup {
     html! {
         @for field in all {
             @if let Some(value) = values.get(field.name) { (fact(field.label, display(value))) }

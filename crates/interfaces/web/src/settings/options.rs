@@ -41,16 +41,16 @@ fn setting_form(visit: &Visit, repo: &Repository, group: &str) -> Result<Setting
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let mut values = stored(visit, repo);
     // Show what applies, also if the edition has chosen it.
-    values.insert("rootless_docker".to_owned(), serde_json::json!(repo.view.rootless_docker));
+    values.extend(repo.view.options.0.clone().into_iter().filter(|(_, value)| !value.is_null()));
     // A connection's repository has no values for its registration.
-    let groups = catalog::REPO.groups.iter().filter(|(heading, fields)| {
+    let groups = catalog::REPO.groups().into_iter().filter(|(heading, fields)| {
         !heading.is_empty() && fields.iter().any(|field| values.contains_key(field.name))
     });
     html! {
         div.columns #options {
             @for (heading, fields) in groups {
                 (card(heading, html! {
-                    dl.facts { (facts(fields, &values)) }
+                    dl.facts { (facts(&fields, &values)) }
                     div.more.actions {
                         @if setting_form(visit, repo, heading).is_ok() {
                             a.button href=(repo.form_url(EDIT, heading)) aria-label={ "Change " (heading) } { "Change" }

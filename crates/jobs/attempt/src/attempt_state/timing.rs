@@ -1,5 +1,6 @@
 //! Accounts for an attempt's time.
 
+use cluster_state::options::REUSE_SETUP;
 use domain::{
     Action, AttemptDetails, BuiltinAction, JobSpec, Phase, Reuse, SetupReport, StepResult, Timestamp,
 };
@@ -64,7 +65,7 @@ impl Stopwatch {
 fn setup_report(inputs: &JobInputs, driver: &StepDriver, fetching_millis: u32) -> Option<SetupReport> {
     let mut report = match &driver.setup {
         Some(decision) => decision.report.clone(),
-        None if inputs.is_builder || inputs.repo.as_ref().is_none_or(|(_, repo)| *repo.reuses_setup) => {
+        None if inputs.is_builder || inputs.repo.as_ref().is_none_or(|(_, repo)| REUSE_SETUP.get(repo)) => {
             return None;
         }
         None => SetupReport { steps: inputs.setup.as_ref().ok()?.steps as u16, millis: 0, reuse: Reuse::Off },

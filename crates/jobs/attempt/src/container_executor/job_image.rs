@@ -100,7 +100,7 @@ pub(super) async fn describe(
         }
         other => other.to_owned(),
     };
-    let docker = match repo.docker_access(&inputs.event) {
+    let docker = match cluster_state::docker_access(repo, &inputs.event) {
         _ if inputs.is_builder => "none, because a snapshot cannot hold an engine",
         DockerAccess::Rootful => "an engine of its own, with root on the node",
         DockerAccess::Rootless => "a rootless engine, which starts at its first use",

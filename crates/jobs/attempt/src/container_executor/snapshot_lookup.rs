@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::JobView;
+use cluster_state::options::REUSE_SETUP;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
     CacheEntry, Capability, JobId, Material, MaterialKind, NewDefault, RepoId, Reuse, RunId, SetupReport,
@@ -56,7 +57,7 @@ pub(super) async fn decide(
     if running.inputs.is_builder && takes_warm_ups(&running.inputs) {
         return Box::pin(check_builder(machine, running)).await.map(|()| None);
     }
-    let reuses = running.inputs.repo.as_ref().is_some_and(|(_, repo)| *repo.reuses_setup);
+    let reuses = running.inputs.repo.as_ref().is_some_and(|(_, repo)| REUSE_SETUP.get(repo));
     let was_decided = running.log.driver().is_some_and(|driver| driver.setup.is_some());
     if !(reuses || was_decided) || running.inputs.is_builder || running.inputs.is_rebuild {
         return Ok(None);

@@ -145,7 +145,7 @@ fn are_shared(RunningAttempt { node, task, inputs, .. }: &RunningAttempt) -> boo
     let own = task.attempt.job;
     let origin = state.purpose(own.run).snapshot_origin().or(inputs.is_builder.then_some(own));
     let whole = origin.and_then(|job| state.job_spec(job).ok().flatten());
-    let docker = inputs.repo.as_ref().map(|(_, repo)| repo.docker_access(&inputs.event));
+    let docker = inputs.repo.as_ref().map(|(_, repo)| cluster_state::docker_access(repo, &inputs.event));
     // An action of the workspace is taken to be as in the commit. Only one that the commit lacks is unknown.
     let needs_container = |step: &StepSpec| {
         matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { digest: None, .. }))

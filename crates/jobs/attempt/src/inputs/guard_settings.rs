@@ -49,7 +49,9 @@ impl Hindrance {
         let _started = engine.ensure_network_guard().await;
         let state = node.replica.view();
         let repo = state.repo_of(job.run).and_then(|id| state.repos().get(&id));
-        let docker = repo.zip(state.runs().get(&job.run)).map(|(repo, run)| repo.docker_access(&run.event));
+        let docker = repo
+            .zip(state.runs().get(&job.run))
+            .map(|(repo, run)| cluster_state::docker_access(repo, &run.event));
         if !engine.enforces_network_rules() {
             Some(Self::Podman)
         } else if docker == Some(DockerAccess::Rootful) {

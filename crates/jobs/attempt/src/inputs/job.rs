@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::JobView;
+use cluster_state::options::DOCKER;
 use domain::{
     Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, JobId, JobSpec, Material, MaterialKind,
     NewDefault, Release, Repo, RepoId, Resource, RunPurpose, TrustLevel, Variables,
@@ -262,7 +263,7 @@ impl JobInputs {
         let docker = repo
             .as_ref()
             .filter(|_| !is_builder && !is_remote)
-            .map(|(_, repo)| repo.docker_access(&run.event));
+            .map(|(_, repo)| cluster_state::docker_access(repo, &run.event));
         let has_engine = docker == Some(DockerAccess::Rootful);
         let is_denied = matches!(docker, Some(DockerAccess::Denied(_)));
         if docker.is_some() && !is_denied {
@@ -278,7 +279,7 @@ impl JobInputs {
         inputs.containers.docker = docker;
         let level = run.event.trust();
         inputs.containers.grant(containers::Rights::for_run(edition, level));
-        if is_denied && repo.as_ref().is_some_and(|(_, repo)| *repo.docker) {
+        if is_denied && repo.as_ref().is_some_and(|(_, repo)| DOCKER.get(repo)) {
             inputs
                 .restriction_notices
                 .push(format!("no Docker engine: runs of the trust level `{level}` get none"));

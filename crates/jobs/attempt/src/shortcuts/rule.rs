@@ -1,6 +1,7 @@
 //! Which jobs may take which shortcuts.
 
 use cluster_state::JobView;
+use cluster_state::options::REUSE_SETUP;
 use domain::{Event, EventKind, JobId, Resource, TrustLevel, WarmUpWork};
 use job_context::contexts;
 
@@ -82,7 +83,7 @@ impl<'a> Situation<'a> {
         let run = state.runs().get(&job.run)?;
         Some(Self {
             event: &run.event,
-            has_reuse_on: *state.repos().get(&run.repo?)?.reuses_setup,
+            has_reuse_on: REUSE_SETUP.get(state.repos().get(&run.repo?)?),
             is_side_run: state.purpose(job.run).is_side_run(),
             has_environment: state.jobs().get(&job)?.environment.is_some(),
             restores_caches: contexts::cache_access(state, job)?.mode().restores(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_state::options::REUSE_SETUP;
 use cluster_state::{ClusterState, ValueScope};
 use domain::{
     AttemptId, Blob, CloneCredential, ForgeAccess, JobForm, JobId, NodeId, Repo, RepoId, Run, RunId, Sealed,
@@ -119,7 +120,7 @@ impl Selector<'_> {
         run.event.cause.into_iter().for_each(|cause| self.artifacts(cause));
         if let Some((repo, record)) = run.repo.and_then(|repo| Some((repo, state.repos.get(&repo)?))) {
             self.repository(repo, record, run);
-            if *record.reuses_setup
+            if REUSE_SETUP.get(record)
                 && let Some((builder, _)) = state.latest_snapshot_builder(id)
             {
                 copy!(self, builder => runs, snapshot_builders);

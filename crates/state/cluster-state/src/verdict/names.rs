@@ -1,5 +1,6 @@
 //! Names commit statuses. A name depends on no other run.
 
+use crate::options::SHARES_STATUS_NAMES;
 use domain::{EventKind, Repo, Run};
 use siphasher::sip::SipHasher13;
 
@@ -18,7 +19,7 @@ pub(super) fn name_with_workflow(repo: &Repo, event: EventKind, workflow: &str, 
     match event {
         EventKind::Push => format!("{COMBINED_STATUS} / {subject}"),
         // A forge has one list of required statuses for both pull requests and the merge queue.
-        EventKind::MergeGroup if job.is_some() || repo.checks.shares_status_names => {
+        EventKind::MergeGroup if job.is_some() || SHARES_STATUS_NAMES.get(repo) => {
             format!("{COMBINED_STATUS} / {subject} ({})", EventKind::PullRequest.as_str())
         }
         other => format!("{COMBINED_STATUS} / {subject} ({})", other.as_str()),

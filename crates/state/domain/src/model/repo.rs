@@ -1,5 +1,7 @@
 //! The record of a repository.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -7,6 +9,7 @@ use crate::{
     Timestamp, TrustSettings,
 };
 
+/// A new option needs no field here. It is a row in `cluster_state::options`.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Repo {
     /// Unique within the cluster.
@@ -40,17 +43,19 @@ pub struct Repo {
     pub reuses_setup: SinceFormat<3, bool>,
     /// None before release 0.4. Read it with [`Repo::edition`].
     pub recorded_edition: SinceFormat<4, Option<Edition>>,
-    /// None follows the edition. Read it with [`Repo::rootless_docker`].
+    /// None follows the edition.
     pub chosen_rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
     /// How often the git server is asked for changed refs. 0 if it is not.
     pub poll_seconds: SinceFormat<4, u32>,
     /// The cluster's last release before 0.5, if that was newer than the edition of the cluster or of this repository.
-    /// The defaults that it gave to all editions stay.
+    /// Read it with [`Repo::preset`].
     pub kept_release: SinceFormat<5, Option<crate::Release>>,
     /// If true, a job is retried once if all its failed tests are known to be flaky.
     pub retries_flaky: SinceFormat<5, bool>,
     /// If true, a push cancels the runs that it replaces, as far as that is safe.
     pub cancels_replaced: SinceFormat<5, bool>,
+    /// The options that have no field above and differ from their defaults: their keys, and their values in JSON.
+    pub options: SinceFormat<6, BTreeMap<String, String>>,
 }
 
 /// Marks a repository that is built beside its forge's own CI, and its runs. They report nothing and deploy nothing.
@@ -60,6 +65,36 @@ pub struct Shadow {
 }
 
 impl Repo {
+    /// Creates a record in which everything else is off or empty.
+    #[must_use]
+    pub fn new(name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
+        Self {
+            name,
+            clone_url,
+            webhook_secret,
+            access: ForgeAccess::default(),
+            approve_forks: false,
+            labels: Labels::default(),
+            next_number: 1,
+            created_at: Timestamp::default(),
+            version: Fence::default(),
+            docker: SinceFormat::default(),
+            shares_actions: SinceFormat::default(),
+            public_badges: SinceFormat::default(),
+            checks: SinceFormat::default(),
+            trust: SinceFormat::default(),
+            first_name: SinceFormat::default(),
+            reuses_setup: SinceFormat::default(),
+            recorded_edition: SinceFormat::default(),
+            chosen_rootless_docker: SinceFormat::default(),
+            poll_seconds: SinceFormat::default(),
+            kept_release: SinceFormat::default(),
+            retries_flaky: SinceFormat::default(),
+            cancels_replaced: SinceFormat::default(),
+            options: SinceFormat::default(),
+        }
+    }
+
     /// Returns the name that the repository's secrets are sealed for. It does not change with a rename.
     #[must_use]
     pub fn sealing_name(&self) -> &str {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::COMBINED_STATUS;
+use cluster_state::options;
 use domain::limits::MAX_UNSENT_STATUSES;
 use domain::{
     ABBREVIATED_COMMIT_DIGITS, Capability, CommitNotice, ContactKind, Delivery, DeliveryId, Event, EventKind,
@@ -124,7 +125,7 @@ impl ApplyContext<'_> {
 
     fn has_combined_status(&self, repo: RepoId) -> bool {
         let record = self.state.repos.get(&repo).filter(|_| self.has(Capability::Verdicts));
-        record.is_some_and(|repo| *repo.checks.has_combined_status && repo.access.status.is_some())
+        record.is_some_and(|repo| options::COMBINED_STATUS.get(repo) && repo.access.status.is_some())
     }
 
     fn queue_combined_status(&mut self, repo: RepoId, commit: Arc<str>) {
@@ -150,7 +151,7 @@ impl ApplyContext<'_> {
         let is_deleted_failure = removal == Removal::Deleted && !state.can_still_succeed(id);
         let mut subjects =
             Vec::from_iter((is_refused || is_deleted_failure || state.outbox.contains(&id)).then_some(None));
-        for (job_id, job) in state.jobs_of(id).filter(|_| settings.checks.has_job_statuses) {
+        for (job_id, job) in state.jobs_of(id).filter(|_| options::JOB_STATUSES.get(settings)) {
             let may_be_red = is_deleted_failure && job.outcome() != Some(Outcome::Succeeded);
             if is_refused || may_be_red || state.job_outbox.contains(&job_id) {
                 subjects.push(Some(job_id.index));

@@ -1,5 +1,6 @@
 //! Switches the cluster and its repositories to another edition.
 
+use cluster_state::options;
 use domain::{Edition, Release, Reply, Repo, RepoId, Right, Subject, invalid, not_found};
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,10 @@ impl ApplyCommand for SwitchEdition {
         }
         let version = context.fence;
         for id in &self.repos {
-            context.state.repos.update(id, |repo| *repo = Repo { version, ..repo.in_edition(self.to) });
+            context
+                .state
+                .repos
+                .update(id, |repo| *repo = Repo { version, ..options::in_edition(repo, self.to) });
         }
         context.state.refresh_needed_releases();
         Ok(Reply::Done)

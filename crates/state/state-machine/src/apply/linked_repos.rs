@@ -6,7 +6,7 @@ use cluster_state::{ClusterState, ForgeFacts, Inactivity, name_taken};
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
     Capability, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Release, Reply,
-    RepoId, RepoLink, Right, Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found,
+    Repo, RepoId, RepoLink, Right, Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found,
     wrong_state,
 };
 use serde::{Deserialize, Serialize};
@@ -141,16 +141,12 @@ impl EnableRepo {
 
     fn registration(&self, edition: Edition) -> PutRepo {
         let ForgeFacts { name, clone_url, .. } = self.facts.clone();
+        let mut repo = Repo::new(name, clone_url, self.webhook_secret.clone());
+        repo.access = self.access.clone();
+
         // Connections came with release 0.3.
-        let settings = edition.max(Edition::V0_3).settings_of_new_repo(&name);
-        PutRepo {
-            access: self.access.clone(),
-            approve_forks: true,
-            checks: settings.checks.into(),
-            trust: settings.trust.into(),
-            reuses_setup: settings.reuses_setup.into(),
-            ..PutRepo::new(self.id, name, clone_url, self.webhook_secret.clone())
-        }
+        cluster_state::options::write_defaults(&mut repo, edition.max(Edition::V0_3));
+        PutRepo::from_record(self.id, repo)
     }
 }
 

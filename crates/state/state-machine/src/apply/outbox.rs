@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
+use cluster_state::options::JOB_STATUSES;
 use domain::{
     Capability, ContactKind, Fence, JobId, NewDefault, Outcome, PendingStatus, RefusedStatus, Reply, Repo,
     RepoId, Run, RunId, not_found,
@@ -130,7 +131,7 @@ impl ApplyContext<'_> {
 
     /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
     pub(super) fn queue_job_status(&mut self, id: JobId) {
-        if repo_with_statuses(self.state, id.run).is_some_and(|repo| repo.checks.has_job_statuses)
+        if repo_with_statuses(self.state, id.run).is_some_and(|repo| JOB_STATUSES.get(repo))
             && self.state.purpose(id.run).reports_result()
         {
             self.state.job_outbox.insert(id, self.fence);

@@ -3,8 +3,8 @@
 use cluster_state::{ClusterState, principals_of};
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    EventKind, JobId, NewDefault, Notification, Person, PersonId, PersonalMail, Reply, Right, RunId, Subject,
-    invalid, person_as_rule,
+    Capability, Edition, EventKind, JobId, Notification, Person, PersonId, PersonalMail, Reply, Repo, Right,
+    RunId, Subject, invalid, person_as_rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +87,10 @@ fn told_maintainers(state: &ClusterState, id: RunId) -> Vec<PersonId> {
             && run.rerun_by.is_none()
             && !state.askers.contains(&id)
     });
-    if !is_pushed || !state.run_has(id, NewDefault::MailToMaintainers) {
+    let repo = state.repo_of(id).and_then(|repo| state.repos.get(&repo));
+    let is_on = state.release.has(Capability::MailInEveryEdition)
+        || repo.map_or_else(|| state.edition(), Repo::edition) >= Edition::V0_5;
+    if !is_pushed || !is_on {
         return Vec::new();
     }
     let maintainers = state.people.iter().filter(|(person, record)| {

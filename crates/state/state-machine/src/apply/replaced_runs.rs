@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
+use cluster_state::options::CANCEL_REPLACED;
 use domain::{Condition, EventKind, RefClass, RefHistory, RepoId, Run, RunId, TrustLevel, Urgency};
 
 use super::ApplyContext;
@@ -112,7 +113,7 @@ fn may_cancel(state: &ClusterState, repo: RepoId, new: RefRun<'_>, old: RefRun<'
                 && history.head().is_some_and(|head| **head == *event.commit)
         })
     };
-    state.repos.get(&repo).is_some_and(|repo| *repo.cancels_replaced)
+    state.repos.get(&repo).is_some_and(|repo| CANCEL_REPLACED.get(repo))
         && event.trust() < TrustLevel::ProtectedRef
         && event.trust() <= new.run.event.trust()
         && !state.paused_runs.contains(&old.id)

@@ -1,6 +1,8 @@
 //! Registers, changes and removes repositories.
 
-use cluster_state::Owner;
+use std::collections::BTreeMap;
+
+use cluster_state::{Owner, options};
 use domain::{
     Capability, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
     RepoName, Right, RootlessDocker, Sealed, SinceFormat, Subject, TrustSettings, invalid, is_same_source,
@@ -46,44 +48,41 @@ pub struct PutRepo {
     /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
     /// is refused if the repository has changed since. None skips the check.
     pub expected_version: Option<Fence>,
+    /// See [`Repo::options`].
+    pub options: SinceFormat<6, BTreeMap<String, String>>,
 }
 
 impl PutRepo {
     /// Creates the command with default values for all other settings.
     #[must_use]
     pub fn new(id: RepoId, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
-        let (
-            labels,
-            access,
-            approve_forks,
-            docker,
-            shares_actions,
-            public_badges,
-            checks,
-            trust,
-            renamed,
-            over,
-        ) = Default::default();
+        Self::from_record(id, Repo::new(name, clone_url, webhook_secret))
+    }
+
+    /// Creates the command that stores the settings of a record.
+    #[must_use]
+    pub fn from_record(id: RepoId, repo: Repo) -> Self {
         Self {
             id,
-            name,
-            clone_url,
-            webhook_secret,
-            labels,
-            access,
-            approve_forks,
-            docker,
-            shares_actions,
-            public_badges,
-            checks,
-            trust,
-            renamed,
-            reuses_setup: false.into(),
-            rootless_docker: None.into(),
-            poll_seconds: 0.into(),
-            retries_flaky: false.into(),
-            cancels_replaced: false.into(),
-            expected_version: over,
+            name: repo.name,
+            clone_url: repo.clone_url,
+            webhook_secret: repo.webhook_secret,
+            labels: repo.labels,
+            access: repo.access,
+            approve_forks: repo.approve_forks,
+            docker: repo.docker,
+            shares_actions: repo.shares_actions,
+            public_badges: repo.public_badges,
+            checks: repo.checks,
+            trust: repo.trust,
+            reuses_setup: repo.reuses_setup,
+            poll_seconds: repo.poll_seconds,
+            retries_flaky: repo.retries_flaky,
+            cancels_replaced: repo.cancels_replaced,
+            options: repo.options,
+            rootless_docker: repo.chosen_rootless_docker,
+            renamed: false.into(),
+            expected_version: None,
         }
     }
 }
@@ -109,7 +108,8 @@ impl ApplyCommand for PutRepo {
             self.retries_flaky.then_some(Capability::FailureKinds),
             self.cancels_replaced.then_some(Capability::RunOrder),
         ];
-        needed.into_iter().flatten().map(Capability::release).max().unwrap_or_default()
+        let of_entries = options::release_of_keys(self.options.keys());
+        needed.into_iter().flatten().map(Capability::release).fold(of_entries, Release::max)
     }
 
     fn authority(&self) -> Authority {
@@ -142,6 +142,7 @@ impl ApplyCommand for PutRepo {
             poll_seconds: self.poll_seconds,
             retries_flaky: self.retries_flaky,
             cancels_replaced: self.cancels_replaced,
+            options: self.options.clone(),
             kept_release: known
                 .map_or_else(|| context.state.kept_release(), |known| *known.kept_release)
                 .into(),
@@ -157,9 +158,31 @@ pub struct SetRepoOptions {
     pub reuses_setup: Option<bool>,
     pub retries_flaky: Option<bool>,
     pub cancels_replaced: Option<bool>,
+    /// All other options, as [`options::encode`] gives them.
+    pub others: SinceFormat<6, BTreeMap<String, Option<String>>>,
+}
+
+impl SetRepoOptions {
+    /// Takes the options as [`options::encode`] gives them.
+    #[must_use]
+    pub fn new(repo: RepoId, mut entries: BTreeMap<String, Option<String>>) -> Self {
+        // Nodes of release 0.5 know these three options only as fields.
+        let mut take = |key: &str| entries.remove(key).flatten().map(|entry| entry == "true");
+        Self {
+            repo,
+            reuses_setup: take("reuse_setup"),
+            retries_flaky: take("retry_flaky"),
+            cancels_replaced: take("cancel_replaced"),
+            others: entries.into(),
+        }
+    }
 }
 
 impl ApplyCommand for SetRepoOptions {
+    fn since(&self) -> Release {
+        options::release_of_keys(self.others.keys())
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Repo(self.repo))
     }
@@ -170,6 +193,9 @@ impl ApplyCommand for SetRepoOptions {
             *repo.reuses_setup = self.reuses_setup.unwrap_or(*repo.reuses_setup);
             *repo.retries_flaky = self.retries_flaky.unwrap_or(*repo.retries_flaky);
             *repo.cancels_replaced = self.cancels_replaced.unwrap_or(*repo.cancels_replaced);
+            for (key, entry) in self.others.iter() {
+                options::store(repo, key, entry.as_deref());
+            }
             repo.version = version;
         });
         updated.map(|()| Reply::Done).ok_or_else(|| not_found("repository", self.repo))

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use cluster_state::options::APPROVE_FORKS;
 use cluster_state::{RepeatApproval, RerunAction};
 use domain::{
     Capability, ChangeSubject, DeliveryId, Event, EventKind, JobChange, JobId, KeyTarget, NewJob, NewRun,
@@ -164,7 +165,7 @@ impl ApplyContext<'_> {
 
         let event = &origin.event;
         let repo = origin.repo.and_then(|id| self.state.repos.get(&id));
-        let is_held_fork = repo.is_some_and(|repo| repo.approve_forks) && event.needs_approval();
+        let is_held_fork = repo.is_some_and(|repo| APPROVE_FORKS.get(repo)) && event.needs_approval();
         // A long chain of runs that each started the next one is probably a loop. Runs for many tags that
         // were pushed at once wait, too.
         is_held_fork || event.ends_long_chain() || event.is_among_many_tags()

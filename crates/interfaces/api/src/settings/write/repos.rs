@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clock::now;
 use cluster_state::ForgeFacts;
+use cluster_state::options::ROOTLESS_DOCKER;
 use domain::{ForgeAccess, RepoId, Right, Sealed, Shadow, is_same_source};
 use git::CloneUrl;
 use serde_json::Value;
@@ -49,9 +50,10 @@ impl Writer<'_> {
     async fn put_registration(&mut self, key: &Key, input: PutRepo) -> Result<(), Problem> {
         let name = repo_name(key)?;
         // Here, an unset choice follows the edition. In a request, it keeps the stored one.
-        let rootless_docker = input.rootless_docker.map(domain::RootlessDocker::from).into();
+        let is_chosen = input.options.get(&ROOTLESS_DOCKER).is_some();
         let before = self.queries.find_repo(&name).map(|(_, repo)| repo);
         let command = registration::put_command(self.call.api, self.queries.edition(), &name, input, before)?;
+        let rootless_docker = command.rootless_docker.filter(|_| is_chosen).into();
         self.commit(state_machine::PutRepo { rootless_docker, ..command }.into()).await
     }
 
