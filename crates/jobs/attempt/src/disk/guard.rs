@@ -160,8 +160,22 @@ impl DiskGuard {
 
     /// Returns whether the attempt's log may grow, and can still be sealed.
     pub(crate) fn has_room_for_log(&self, attempt: &WatchedAttempt) -> bool {
+        // Most logs are too small to be stopped on any disk, and reading the disks blocks.
+        let bytes = attempt.log_bytes();
+        let full_disk = Room { free: 0, min_free: self.disks.min_free };
+        if !full_disk.is_too_small_for_log(bytes) {
+            return true;
+        }
+
         let mut own = self.disks.read().into_iter().filter(|reading| reading.holds_attempts);
-        own.all(|reading| !reading.room.is_too_small_for_log(attempt.log_bytes()))
+        own.all(|reading| !reading.room.is_too_small_for_log(bytes))
+    }
+
+    /// Checks a log that has just grown. Between two regular checks, it could grow until it cannot be sealed.
+    pub(crate) async fn check_log(&self, attempt: &WatchedAttempt) {
+        if !self.has_room_for_log(attempt) {
+            self.check_now().await;
+        }
     }
 
     pub(crate) async fn run(&self) -> Infallible {

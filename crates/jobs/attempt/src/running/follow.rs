@@ -242,10 +242,7 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     state.empty_wakeups = if more { 0 } else { state.empty_wakeups + u8::from(state.was_woken) };
     state.was_woken = false;
     if more {
-        // Between two regular checks of the disk, the log could grow until it cannot be sealed.
-        if !running.node.disk_guard.has_room_for_log(&running.disk) {
-            running.node.disk_guard.check_now().await;
-        }
+        running.node.disk_guard.check_log(&running.disk).await;
         return;
     }
     running.network.log_news(&mut running.log, false).await;

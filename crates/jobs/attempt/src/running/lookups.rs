@@ -77,6 +77,7 @@ pub(super) async fn drain(running: &mut RunningAttempt) -> Result<(), StopCause>
             return Err(StopCause::FilledDisk(why));
         }
         if running.log.pump().await.map_err(StopCause::from_log_error)? {
+            running.node.disk_guard.check_log(&running.disk).await;
             continue;
         }
         // Skip action lookups, because no more steps will run.
