@@ -180,7 +180,10 @@ async fn cargo_reuses_dependencies_and_survives_a_broken_sccache() {
         ("vendor/dep/src/lib.rs", "pub fn one() -> u8 { 1 }"),
     ])
     .await;
-    project.team.set("edition upgrade team/demo --to 0.4").await;
+    // With a cache of its own, the job gets no kept directory, so all hits are sccache's.
+    let workflow = std::fs::read_to_string(project.team.git.repo().join(crate::trust_support::FILE)).unwrap();
+    let own_cache = "steps: [{ uses: actions/cache/restore@v4, with: { key: none, path: target } }, ";
+    project.team.git.commit(crate::trust_support::FILE, &workflow.replace("steps: [", own_cache)).unwrap();
     project.push("succeeded").await.says(0, "got 1");
     assert_eq!(count(project.push("succeeded").await.says(0, "got 1"), "hits"), 1);
 

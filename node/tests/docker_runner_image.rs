@@ -314,7 +314,7 @@ jobs:
     let project = Project::start(workflow, |_| {}).await;
     project.team.set("edition upgrade --to 0.3").await;
     let ended = project.team.push(MAIN).await;
-    assert!(!ended.logs[0].contains("troupe: image: "), "{}", ended.logs[0]);
+    assert!(ended.logs[0].starts_with("troupe: image: "), "{}", ended.logs[0]);
     ended.says(0, "hint: mvn is not on the PATH of the image troupe/busybox:local");
     ended.says(1, "`troupe edition upgrade team/demo`").says(2, "`troupe secret set team/demo GITHUB_TOKEN`");
     assert!(!ended.logs[3].contains("hint"), "{}", ended.logs[3]);

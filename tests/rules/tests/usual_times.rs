@@ -49,16 +49,24 @@ fn longest_path_starts_first_also_when_its_job_is_queued_later() {
 }
 
 #[test]
-fn priority_counts_more_and_an_older_edition_keeps_its_order() {
+fn priority_counts_more_than_the_path() {
     let mut cluster = with_history(Cluster::of_fourth_release());
     let mut urgent = jobs();
     urgent[0].priority = 1;
     push(&mut cluster, run(2, urgent));
     assert_eq!(queue(&cluster), [job(2, 0), job(2, 2), job(2, 1)]);
+}
 
+#[test]
+fn path_counts_in_an_older_edition_once_all_nodes_can_store_it() {
     let mut cluster = with_history(Cluster::of_third_release());
     push(&mut cluster, run(2, jobs()));
     assert_eq!(queue(&cluster), [job(2, 0), job(2, 1), job(2, 2)]);
+
+    let mut cluster = with_history(Cluster::of_third_release());
+    cluster.upgrade_to_fourth_release();
+    push(&mut cluster, run(2, jobs()));
+    assert_eq!(queue(&cluster), [job(2, 2), job(2, 1), job(2, 0)]);
 }
 
 #[test]

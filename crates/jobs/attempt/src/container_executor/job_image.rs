@@ -90,9 +90,6 @@ pub(super) async fn describe(
 ) {
     let inputs = &running.inputs;
     let Some((_, repo)) = &inputs.repo else { return };
-    if !running.node.replica.view().has_default(repo, NewDefault::MachineInLog) {
-        return;
-    }
     let user = match job_user(executor, running, image) {
         "" | "0" | "0:0" => "root".to_owned(),
         "runner" if image.is_runner && inputs.containers.extras.allows_sudo() => {

@@ -30,11 +30,8 @@ pub(super) fn choose(state: &JobView, job: JobId, spec: &JobSpec) -> Option<Stri
     let texts = Vec::from_iter(spec.texts().into_iter().map(|text| text.as_str().to_ascii_lowercase()));
     let is_mentioned = |word: &&str| texts.iter().any(|text| text.contains(word));
     let left = COMPILERS.iter().filter(|(_, own)| !own.iter().any(is_mentioned));
-    let mut names = Vec::from_iter(left.map(|(name, _)| *name));
-    if state.repo_has(repo, NewDefault::KeptDirectories) {
-        names = with_directories(names, &spec.steps, &state.runs().get(&job.run)?.event);
-    }
-    Some(names.join(","))
+    let names = Vec::from_iter(left.map(|(name, _)| *name));
+    Some(with_directories(names, &spec.steps, &state.runs().get(&job.run)?.event).join(","))
 }
 
 /// Single objects serve what a directory does not. A fork finds no directory of a branch, so pushes store both.

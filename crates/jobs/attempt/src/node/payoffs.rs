@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use cluster_state::JobView;
-use domain::{AttemptDetails, JobId, NewDefault, Phase, Reuse, StepResult};
+use domain::{AttemptDetails, JobId, Phase, Reuse, StepResult};
 use parking_lot::Mutex;
 
 use crate::shortcuts::{self, ChangedFiles, Churn, Denial, Loss, Payoff, Shortcut, Usage};
@@ -43,7 +43,7 @@ impl NodePayoffs {
     pub(crate) fn begin(&self, state: &JobView, id: JobId) -> Option<AttemptPayoffs> {
         let run = state.runs().get(&id.run)?;
         let job = state.jobs().get(&id)?;
-        if !state.repo_has(run.repo?, NewDefault::SlowShortcutsDrop) || state.purpose(id.run).is_side_run() {
+        if run.repo.is_none() || state.purpose(id.run).is_side_run() {
             return None;
         }
         // A fork must not be able to take a shortcut from other runs.
