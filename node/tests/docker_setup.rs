@@ -83,6 +83,26 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dispatch_reuses_the_set_up_before_edition_05() {
+    let workflow = WORKFLOW.replace("on: push", "on: [push, workflow_dispatch]");
+    let project = Project::reusing(&workflow, |_| {}).await;
+    let team = &project.team;
+    let dispatch = async || {
+        let (_, answer) =
+            team.node.post("/v1/repos/team/demo/dispatch", json!({ "workflow": "ci.yml" })).await;
+        let path = format!("/v1/deliveries/{}", answer["delivery"].as_str().unwrap());
+        let delivery = team.node.get_until(&path, "is expanded", |seen| seen["state"] == "expanded").await;
+        team.ended(delivery["runs"][0].as_str().unwrap()).await
+    };
+    assert_miss(&dispatch().await, "the event `workflow_dispatch` always runs fresh");
+
+    team.set("edition upgrade --to 0.4").await;
+    push_and_build(&project).await;
+    assert_hit(&dispatch().await);
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_miss_names_what_has_changed() {
     let project = Project::reusing(WORKFLOW, |_| {}).await;
     let team = &project.team;
@@ -106,7 +126,10 @@ async fn each_miss_names_what_has_changed() {
         (crate::trust_support::FILE, &other_image, "the image has changed"),
     ] {
         project.commit(path, text);
-        assert_miss(&team.push(MAIN).await, why);
+        let ended = team.push(MAIN).await;
+        // After several misses, the node adds that the next snapshot waits.
+        let cause = setup(&ended)["why"].as_str().and_then(|text| text.split("; ").next());
+        assert_eq!(cause, Some(why), "{}", ended.logs[0]);
         team.in_git(&["reset", "-q", "--hard", &base]);
     }
     project.commit("README", "unrelated");

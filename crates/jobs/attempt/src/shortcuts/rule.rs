@@ -1,7 +1,7 @@
 //! Which jobs may take which shortcuts.
 
 use cluster_state::JobView;
-use domain::{Event, EventKind, JobId, Resource, TrustLevel, WarmUpWork};
+use domain::{Edition, Event, EventKind, JobId, Resource, TrustLevel, WarmUpWork};
 use job_context::contexts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,18 +44,19 @@ pub enum Denial {
     Slower(super::payoff::Loss),
 }
 
-/// The events by which workflows release, deploy, or find out what has changed outside. A `workflow_run` may follow any
-/// of the others.
-const FRESH_EVENTS: [EventKind; 8] = [
-    EventKind::Release,
-    EventKind::RegistryPackage,
-    EventKind::Schedule,
-    EventKind::Deployment,
-    EventKind::DeploymentStatus,
-    EventKind::WorkflowDispatch,
-    EventKind::RepositoryDispatch,
-    EventKind::WorkflowRun,
-];
+fn runs_fresh(event: EventKind, edition: Edition) -> bool {
+    match event {
+        // By these events, workflows release, deploy, or find out what has changed outside.
+        EventKind::Release | EventKind::Deployment | EventKind::Schedule => true,
+        // These only may do so. Release 0.4 gave them shortcuts, and their time limits may count on that.
+        EventKind::RegistryPackage
+        | EventKind::DeploymentStatus
+        | EventKind::WorkflowDispatch
+        | EventKind::RepositoryDispatch
+        | EventKind::WorkflowRun => edition >= Edition::V0_5,
+        _ => false,
+    }
+}
 
 pub(crate) fn check(state: &JobView, job: JobId, shortcut: Shortcut) -> Result<(), Denial> {
     Situation::read(state, job).ok_or(Denial::NoRepository)?.check(shortcut)
@@ -70,6 +71,7 @@ pub(crate) fn check_may_keep(state: &JobView, job: JobId, shortcut: Shortcut) ->
 #[derive(Clone, Copy)]
 pub struct Situation<'a> {
     pub event: &'a Event,
+    pub edition: Edition,
     pub has_reuse_on: bool,
     pub is_side_run: bool,
     pub has_environment: bool,
@@ -80,9 +82,11 @@ pub struct Situation<'a> {
 impl<'a> Situation<'a> {
     fn read(state: &'a JobView, job: JobId) -> Option<Self> {
         let run = state.runs().get(&job.run)?;
+        let repo = state.repos().get(&run.repo?)?;
         Some(Self {
             event: &run.event,
-            has_reuse_on: *state.repos().get(&run.repo?)?.reuses_setup,
+            edition: repo.edition(),
+            has_reuse_on: *repo.reuses_setup,
             is_side_run: state.purpose(job.run).is_side_run(),
             has_environment: state.jobs().get(&job)?.environment.is_some(),
             restores_caches: contexts::cache_access(state, job)?.mode().restores(),
@@ -106,7 +110,7 @@ impl<'a> Situation<'a> {
         Err(match shortcut {
             Shortcut::Setup | Shortcut::Compilers if !self.has_reuse_on => Denial::TurnedOff,
             _ if self.is_side_run && event.warm_up_work() != Some(WarmUpWork::Job) => Denial::SideRun,
-            _ if FRESH_EVENTS.contains(&event.kind) => Denial::Event(event.kind),
+            _ if runs_fresh(event.kind, self.edition) => Denial::Event(event.kind),
             _ if event.git_ref.starts_with("refs/tags/") => Denial::Tag,
             _ if self.has_environment => Denial::Environment,
             // Layers may hold private submodules, which take no secret.
