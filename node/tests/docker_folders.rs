@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
+use crate::run_support::{Checkout, done};
 use crate::setup_support::{MAIN, Project, docker, line, setup};
+use crate::trust_support::FILE;
 
 fn workflow(steps: &str) -> String {
     format!("on: push\njobs:\n  test:\n    runs-on: linux\n    steps:{steps}")
@@ -94,11 +96,17 @@ struct ChangedImage(String);
 
 impl ChangedImage {
     fn new(base: &str, script: &str) -> Self {
+        Self::with_options(base, &[], script)
+    }
+
+    /// The image keeps the user and the volumes that these options of `docker run` name.
+    fn with_options(base: &str, options: &[&str], script: &str) -> Self {
         let name = format!("troupe-test-changed-{}", std::process::id());
-        let arguments = ["run", "--name", &name, "--network=none", base, "sh", "-ec", script];
+        let arguments =
+            [&["run", "--name", &name, "--network=none"], options, &[base, "sh", "-ec", script]].concat();
         assert!(Command::new("docker").args(arguments).status().unwrap().success());
         docker(&format!("commit {name} {name}"));
-        docker(&format!("rm {name}"));
+        docker(&format!("rm --volumes {name}"));
         Self(name)
     }
 
@@ -166,4 +174,101 @@ async fn steps_name_an_unexpected_container_and_a_deleted_workspace() {
         .says(0, "has deleted the workspace")
         .says(0, "demo/demo is deleted");
     project.stop().await;
+}
+
+const SECOND_PATHS: &str = r#"
+      - uses: actions/checkout@v4
+      - run: cd /workspace; test ! -e of-image; mkdir out; echo one >out/a; echo two >/troupe/temp/b
+      - { run: cmp out/a $GITHUB_WORKSPACE/out/a; cmp /troupe/temp/b $RUNNER_TEMP/b, working-directory: /workspace }
+      - run: test '${{ hashFiles('/workspace/out/a') }}' = '${{ hashFiles('out/a') }}'
+      - { uses: actions/upload-artifact@v4, with: { name: a, path: /workspace/out, if-no-files-found: error } }
+      - { uses: actions/upload-artifact@v4, with: { name: b, path: /troupe/temp/b, if-no-files-found: error } }
+      - { uses: actions/download-artifact@v4, with: { name: a, path: /troupe/temp/back } }
+      - { uses: actions/download-artifact@v4, with: { name: b, path: /workspace/back } }
+      - { uses: actions/cache/save@v4, with: { key: '${{ github.run_id }}', path: /workspace/out } }
+      - run: rm -r /workspace/out
+      - { uses: actions/cache/restore@v4, with: { key: '${{ github.run_id }}', path: /workspace/out } }
+      - run: echo got $(cat $RUNNER_TEMP/back/a back/b out/a)
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn second_paths_lead_to_the_folders_for_root_the_runner_and_other_containers() {
+    let project = Project::start(&workflow(SECOND_PATHS), |_| {}).await;
+    for more in [
+        "",
+        "    container: { image: 'troupe/runner-small:local', options: --security-opt no-new-privileges }",
+        "    container: { image: 'troupe/busybox:local', volumes: ['data:/workspace/data'] }",
+        "      - { uses: 'docker://troupe/busybox:local', with: { args: cmp /workspace/back/b /troupe/temp/b } }",
+    ] {
+        project.set_workflow(&workflow(&format!("{SECOND_PATHS}{more}")));
+        let ended = project.push().await;
+        assert_eq!(line(&ended, "got"), "one two one", "{more}");
+        assert!(!ended.logs[0].contains("warning"), "{}", ended.logs[0]);
+    }
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn second_paths_lead_to_the_folders_whatever_the_image_has() {
+    for (options, script, hides_files) in [
+        (&["--user=1234"][..], "true", false),
+        (&["--volume=/workspace"], "true", false),
+        (&[], "mkdir /workspace", false),
+        (&[], "mkdir -p /workspace/of-image/folder", true),
+        (&[], "touch /tmp/of-image; ln -s /tmp /workspace", true),
+    ] {
+        let image = ChangedImage::with_options("troupe/busybox:local", options, script);
+        let project = image.start_project(SECOND_PATHS).await;
+        let ended = project.push().await;
+        assert_eq!(line(&ended, "got"), "one two one", "{options:?} {script}");
+        assert_eq!(ended.logs[0].contains("hides what the image has"), hides_files, "{}", ended.logs[0]);
+        project.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volume_that_the_image_links_into_its_own_workspace_keeps_its_files() {
+    let image =
+        ChangedImage::new("troupe/busybox:local", "mkdir -p /workspace/data; ln -s workspace/data /data");
+    let steps = format!(
+        " [run: 'touch /data/$GITHUB_RUN_NUMBER; echo has $(ls /data/)']
+    container: {{ image: {}, volumes: ['data:/data'] }}",
+        image.0
+    );
+    let project = image.start_project(&steps).await;
+    project.push().await.says(0, "/workspace does not lead to the workspace");
+    project.commit("change", "2");
+    assert_eq!(line(&project.push().await, "has"), "1 2");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_has_the_second_paths_and_depends_only_on_what_was_read_through_them() {
+    let image = ChangedImage::new("troupe/busybox:local", "mkdir -p /workspace/of-image");
+    let steps = "
+      - uses: actions/checkout@v4
+      - { id: install, run: cp /workspace/package-lock.json /troupe/temp/lock, working-directory: /workspace }
+      - run: test ! -e /workspace/of-image; echo got $(cat /troupe/temp/lock /workspace/src/code)
+    x-troupe: { setup: install }";
+    let project = image.start_project(steps).await;
+    project.team.set("repo add team/demo --reuse-setup true").await;
+    let fresh = project.push().await;
+    project.builder(&fresh).await.says(0, "stored the snapshot");
+
+    project.commit("src/code", "code-2");
+    let reused = project.push().await;
+    assert_eq!(setup(&reused)["reuse"], "hit", "{:#}", setup(&reused));
+    assert_eq!(line(&reused, "got"), "lock-1 code-2");
+
+    project.commit("package-lock.json", "lock-2");
+    assert_eq!(line(&project.push().await, "got"), "lock-2 code-2");
+    project.stop().await;
+}
+
+#[test]
+fn local_run_has_the_second_path_of_the_workspace() {
+    let steps = format!(" [uses: actions/checkout@v4, run: test -f /workspace/{FILE}]");
+    let checkout = Checkout::of(&[(FILE, &workflow(&steps))]);
+    let ended = done(checkout.run(&[FILE, "--label", "linux=troupe/busybox:local"]));
+    assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
 }

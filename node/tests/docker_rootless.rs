@@ -70,6 +70,16 @@ fn run_locally(options: &[&str]) {
     checkout.assert_nothing_kept();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rootless_engine_follows_the_links_to_the_workspace_and_the_temporary_folder() {
+    let steps = "
+          echo 2 >$RUNNER_TEMP/file
+          echo got $(docker run --rm --volume /workspace:/w --volume /troupe/temp:/t app cat /w/source /t/file)";
+    let project = project(&format!("{BUILD}{steps}"), 1).await;
+    assert_eq!(line(&project.push().await, "got"), "1 2");
+    project.stop().await;
+}
+
 #[test]
 fn rootless_engine_sees_the_folders_and_services_of_its_job() {
     run_locally(&[]);

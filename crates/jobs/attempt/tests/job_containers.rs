@@ -24,7 +24,12 @@ fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), Inpu
         idle_memory_mib: 0,
         memory_option: None,
     };
-    let workspace = Workspace { system: Default::default(), path: "/w".to_owned(), github_folder: None };
+    let workspace = Workspace {
+        system: Default::default(),
+        path: "/w".to_owned(),
+        temp: "/t".to_owned(),
+        github_folder: None,
+    };
     let own = Container {
         volumes: vec!["data:/data".to_owned()],
         credentials: ("me".to_owned(), "secret".to_owned()),

@@ -72,7 +72,7 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
         state.change(|s| s.announced = 1);
     }
     if control.join(work_wire::REQUEST_FILE).exists() {
-        match work_folder::create(&plan.workspace) {
+        match work_folder::create(&control, &plan.workspace) {
             Err(error) if !disk::is_disk_failure(&error) => {
                 return Ok(ExitCode::from(work_wire::BLOCKED_EXIT_CODE));
             }

@@ -3,21 +3,38 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::symlink;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
-use job_protocol::work_wire::{SOCKET, TEMP, WORK_FOLDER};
+use job_protocol::work_wire::{SOCKET, TEMP, TEMP_DIRECTORY, WORK_FOLDER, WORKSPACE};
 
 use crate::relay;
 use crate::sys::namespaces;
 
-pub fn create(workspace: &str) -> io::Result<()> {
-    [workspace, TEMP].into_iter().try_for_each(fs::create_dir_all)
+pub fn create(control: &Path, workspace: &str) -> io::Result<()> {
+    [workspace, TEMP].into_iter().try_for_each(fs::create_dir_all)?;
+
+    let mount_point = control.join(TEMP_DIRECTORY);
+    fs::remove_dir(&mount_point)?;
+    symlink(TEMP, mount_point)
 }
 
 pub fn serve(control: &Path) -> io::Result<()> {
     let listener = UnixListener::bind(control.join(SOCKET))?;
     // A node that has restarted asks again.
-    let hand_over = |(node, _): (UnixStream, _)| namespaces::send_descriptor(&node, File::open(WORK_FOLDER)?);
-    relay::serve(move || listener.accept(), hand_over).map(drop)
+    relay::serve(move || listener.accept(), |(node, _)| hand_over(&node)).map(drop)
+}
+
+fn hand_over(node: &UnixStream) -> io::Result<()> {
+    namespaces::send_descriptor(node, File::open(WORK_FOLDER)?)?;
+
+    // The node replaces what the image has at that path with a link. It must not empty a volume there.
+    let mounts = fs::read("/proc/self/mountinfo")?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
+    if mount_points.any(|path| Path::new(path).starts_with(WORKSPACE)) {
+        return Ok(());
+    }
+    namespaces::send_descriptor(node, File::open("/")?)
 }

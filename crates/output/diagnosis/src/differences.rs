@@ -71,8 +71,8 @@ impl Difference {
             Self::OwnFiles => "They hold the init and its link to the node.",
             Self::MountedWorkspace => {
                 "A job needs mounts for container steps, a local action that its commit lacks, volumes of the \
-                 workspace, a rootful engine, a read-only container, a user other than root or `runner`, a node without \
-                 root, or an edition before 0.5."
+                 workspace or below `/workspace`, a rootful engine, a read-only container, \
+                 a user other than root or `runner`, a node without root, or an edition before 0.5."
             }
             Self::UdpPorts => "No port is opened on the node, and the init relays only TCP.",
             Self::ServiceRequests => "Services run on the node's own engine.",

@@ -69,7 +69,8 @@ pub(super) async fn run(
     ];
     mounts.extend(mounts::whole_workspace(&ctx.workspace, directories));
     mounts.push(Mount::writable(directories.workspace.clone(), GITHUB_WORKSPACE));
-    mounts.extend([directories.event_mount(), mounts::temp(machine)]);
+    mounts.push(directories.event_mount());
+    mounts.extend(mounts::temp(machine));
     mounts.extend(docker_socket(directories, ctx).await);
     mounts.extend(ctx.visible_mirror.map(|repo| mounts::git_objects(node, repo)));
     let access = toolkit::read_access(directories.clone()).await;

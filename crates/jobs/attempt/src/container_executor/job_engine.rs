@@ -13,7 +13,7 @@ use super::layers::LayerCache;
 use super::prepared::engine_images::WorkflowJob;
 use super::{ContainerExecutor, mounts};
 use crate::attempt_state::{RunningAttempt, container_lease};
-use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::directories::WORKSPACE_PARENT_MOUNT;
 use crate::error::AttemptError;
 use crate::inputs::containers::JobEngine;
 use crate::shortcuts::{self, Shortcut};
@@ -27,7 +27,7 @@ pub(super) async fn start(
     executor: &Arc<ContainerExecutor>,
     running: &mut RunningAttempt,
     deadline: Instant,
-    temp: Mount,
+    temp: Vec<Mount>,
 ) -> Result<Option<ContainerId>, AttemptError> {
     let Some(JobEngine { extras, resources }) = running.inputs.containers.engine.clone() else {
         return Ok(None);
@@ -68,8 +68,8 @@ pub(super) async fn start(
             .into_iter()
             .chain([socket, parent])
             .chain(running.inputs.has_toolkit.then_some(node_socket))
-            .chain((temp.to != TEMP_MOUNT).then(|| Mount::writable(temp.from.clone(), TEMP_MOUNT)))
-            .chain([running.directories.event_mount(), temp])
+            .chain([running.directories.event_mount()])
+            .chain(temp)
             .collect(),
         workdir: None,
         env: running.inputs.network.variables(),

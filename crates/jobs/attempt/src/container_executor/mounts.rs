@@ -10,7 +10,7 @@ use job_protocol::wire::{GIT_OBJECTS_MOUNT, TOOLKIT};
 use job_protocol::work_wire::WORK_FOLDER;
 
 use super::machine::ContainerMachine;
-use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};
+use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT, TEMP_MOUNT};
 use crate::inputs::folders::WorkspaceVolume;
 use crate::machine::workspace::Workspace;
 use crate::node::services::NodeServices;
@@ -43,8 +43,11 @@ pub(super) fn whole_workspace(workspace: &Workspace, directories: &AttemptDirect
     all
 }
 
-pub(super) fn temp(machine: &ContainerMachine) -> Mount {
-    Mount::writable(machine.directories.temp.clone(), machine.folders.temp_path())
+/// Returns all mounts of the temporary folder.
+pub(super) fn temp(machine: &ContainerMachine) -> Vec<Mount> {
+    let mut paths = vec![machine.folders.temp_path(), TEMP_MOUNT];
+    paths.dedup();
+    paths.into_iter().map(|path| Mount::writable(machine.directories.temp.clone(), path)).collect()
 }
 
 /// Returns the mount of a mirror's objects, which jobs can read before edition 0.5.

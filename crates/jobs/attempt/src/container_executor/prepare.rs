@@ -64,6 +64,12 @@ pub(super) async fn prepare<'m>(
     let looked_up_snapshot = running.log.driver().is_some_and(|step_driver| step_driver.setup.is_some());
     running.stopwatch.lap(if looked_up_snapshot { Phase::Snapshot } else { Phase::Image });
 
+    // A snapshot has the link already, or what its set-up has put in the link's place.
+    if snapshot.is_none() {
+        let requested = machine.folders.request_link(&running.directories);
+        requested.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))?;
+    }
+
     let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
     let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
     // The first step must wait if the node has work to do in the started container: making the tool volume writable,

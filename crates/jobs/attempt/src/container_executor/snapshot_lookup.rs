@@ -246,6 +246,10 @@ pub(super) fn container_facts(machine: &ContainerMachine, running: &RunningAttem
         "the place of the workspace",
         &(machine.folders.temp_path(), machine.folders.are_in_container()),
     );
+    if machine.folders.are_in_container() {
+        // Snapshots of release 0.5 lack it.
+        facts.add("the link /workspace", &true);
+    }
     facts.add("container.options", options);
     if let Some(hosts) = shortcuts::allowed_hosts(&running.network.rules) {
         facts.add("the allow-list", &hosts);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, Mount};
-use domain::{Capability, NewDefault, Phase};
+use domain::{Capability, Phase};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
@@ -67,7 +67,9 @@ impl PreparedMachine for PreparedContainer<'_> {
                 running.unless_killed(actions::open_kept_tools(machine)).await?;
             }
             // If the workspace is inside the container, get access to it for the node.
-            running.unless_killed(work_link::connect(machine)).await??;
+            if let Some(warning) = running.unless_killed(work_link::connect(machine)).await?? {
+                running.log.write_message(0, warning).await;
+            }
             Ok(())
         }
         .boxed()
@@ -117,7 +119,7 @@ impl PreparedContainer<'_> {
         let mut mounts = vec![directories.permit_mount(), directories.event_mount()];
         let is_workspace_mounted = !self.machine.folders.are_in_container();
         if is_workspace_mounted {
-            mounts.push(mounts::temp(self.machine));
+            mounts.extend(mounts::temp(self.machine));
             mounts.extend(mounts::github_workspace(&inputs.workspace, directories));
         }
         mounts.extend(inputs.containers.folders.iter().map(|folder| folder.mount(directories)));
@@ -204,7 +206,5 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
     let state = node.replica.view();
     // A node of an earlier release would not find a warm container after a restart.
     let cluster_allows = state.release().has(Capability::SetupReuse);
-    let edition_allows =
-        inputs.repo.as_ref().is_none_or(|(_, repo)| state.has_default(repo, NewDefault::WarmContainers));
-    cluster_allows && edition_allows && spec.lease.holds()
+    cluster_allows && spec.lease.holds()
 }

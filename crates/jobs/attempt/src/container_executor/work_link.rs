@@ -17,6 +17,7 @@ use tokio::net::UnixStream;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
+use super::work_folders::link_workspace;
 
 /// The init listens within milliseconds of its start, but a job can remove the socket.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,10 +25,17 @@ const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::f
 /// An init that answers within this time saves a request to the engine.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
 
-/// Connects the machine's folders, if they are in its container. That container must not be paused.
-pub(super) async fn connect(machine: &ContainerMachine) -> Result<(), Error> {
+/// The folders of its container that the init has opened for the node.
+struct OpenFolders {
+    work: OwnedFd,
+    root: Option<OwnedFd>,
+}
+
+/// Connects the machine's folders, if they are in its container. That container must not be paused. Returns a warning
+/// for the job's log.
+pub(super) async fn connect(machine: &ContainerMachine) -> Result<Option<&'static str>, Error> {
     if !machine.folders.are_in_container() {
-        return Ok(());
+        return Ok(None);
     }
     let attached = attach(machine).await;
     attached.map_err(|error| Error::Machine { action: "open the job's workspace", why: error.into() })
@@ -43,7 +51,7 @@ pub(super) async fn reconnect(machine: &ContainerMachine) {
     }
 }
 
-async fn attach(machine: &ContainerMachine) -> io::Result<()> {
+async fn attach(machine: &ContainerMachine) -> io::Result<Option<&'static str>> {
     let ended = async {
         tokio::time::sleep(USUAL_WAIT).await;
         machine.wait().await
@@ -54,25 +62,30 @@ async fn attach(machine: &ContainerMachine) -> io::Result<()> {
         exit = ended => match exit {
             Ok(_) => None,
             // The attempt ends with the engine's error.
-            Err(_) => return Ok(()),
+            Err(_) => return Ok(None),
         },
     };
-    let Some(work) = received else { return copy_from_ended_container(machine).await };
+    let Some(OpenFolders { work, root }) = received else {
+        return copy_from_ended_container(machine).await.map(|()| None);
+    };
     machine.folders.attach(work);
-    let prepared = machine.directories.temp.clone();
+
+    let directories = machine.directories.clone();
     let temp = machine.folders.temp.clone();
-    blocking(move || match prepared.read_dir()?.next() {
-        Some(_) => safe_fs::merge_tree(&prepared, temp.open()?.as_fd()),
-        None => Ok(()),
+    blocking(move || {
+        if directories.temp.read_dir()?.next().is_some() {
+            safe_fs::merge_tree(&directories.temp, temp.open()?.as_fd())?;
+        }
+        link_workspace(&directories, root)
     })
     .await
 }
 
-async fn ask_until_answered(control: &Path) -> OwnedFd {
+async fn ask_until_answered(control: &Path) -> OpenFolders {
     let mut delay = None;
     loop {
         match ask(control).await {
-            Ok(work) => return work,
+            Ok(folders) => return folders,
             Err(error) => tracing::trace!(%error, "the init has not opened the work folder yet"),
         }
         tokio::time::sleep(*delay.insert(POLL_BACKOFF.next(delay))).await;
@@ -80,7 +93,7 @@ async fn ask_until_answered(control: &Path) -> OwnedFd {
 }
 
 /// The job may answer in place of its init. But it can pass only what it can open itself, and no folder of the node.
-async fn ask(control: &Path) -> io::Result<OwnedFd> {
+async fn ask(control: &Path) -> io::Result<OpenFolders> {
     // The job may also have replaced the socket with a link to one of this machine.
     let socket = rustix::fs::open(
         control.join(SOCKET),
@@ -91,10 +104,13 @@ async fn ask(control: &Path) -> io::Result<OwnedFd> {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let init = UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd())).await?;
-    init.async_io(Interest::READABLE, || receive_descriptor(&init)).await
+    let receive = || init.async_io(Interest::READABLE, || receive_descriptor(&init));
+    let work = receive().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(OpenFolders { work, root: receive().await? })
 }
 
-fn receive_descriptor(init: &UnixStream) -> io::Result<OwnedFd> {
+/// Returns None once the init has closed the connection.
+fn receive_descriptor(init: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut messages = RecvAncillaryBuffer::new(&mut space);
     rustix::net::recvmsg(init, &mut [IoSliceMut::new(&mut [0])], &mut messages, RecvFlags::CMSG_CLOEXEC)?;
@@ -102,7 +118,7 @@ fn receive_descriptor(init: &UnixStream) -> io::Result<OwnedFd> {
         RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
         _ => None,
     });
-    descriptor.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    Ok(descriptor)
 }
 
 /// A job that has ended while its node was away still has artifacts and test reports to give.

@@ -16,6 +16,7 @@ use containers::Mount;
 use domain::{AttemptId, Fence};
 use job_protocol::permit::{self, Permit};
 use job_protocol::wire::{Order, TOOLKIT};
+use job_protocol::work_wire::TEMP_DIRECTORY;
 use job_protocol::{docker_wire, trace};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
@@ -28,7 +29,7 @@ use super::trash::Trash;
 
 /// The control directory's path in the container.
 pub(crate) const CONTROL_MOUNT: &str = "/troupe";
-/// The directory for temporary files in a job's engine, and in jobs that do not have it at GitHub's path.
+/// Every job finds its temporary files here, and most also at GitHub's path.
 pub(crate) const TEMP_MOUNT: &str = "/troupe/temp";
 
 /// The workspace's parent, at a path that does not depend on the repository.
@@ -46,7 +47,6 @@ const ROOTLESS_ENGINE_FILE: &str = "rootless";
 const EVENT_FILE: &str = "event.json";
 pub(crate) const PLAN_FILE: &str = "plan";
 pub(crate) const MACHINE_FILE: &str = "machine";
-const TEMP_DIRECTORY: &str = "temp";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
 const PAUSE_FILE: &str = "paused";

@@ -142,7 +142,12 @@ impl JobInputs {
         // A machine of a driver has only one path for the workspace, and none of the features of containers.
         let is_remote = layout.is_remote();
         let github_folder = github_folder.filter(|_| !is_remote);
-        let workspace = Workspace { path: layout.workspace.clone(), system: layout.system, github_folder };
+        let workspace = Workspace {
+            path: layout.workspace.clone(),
+            temp: layout.temp.clone(),
+            system: layout.system,
+            github_folder,
+        };
         let [native_workspace, event_path, temp, tool_cache] =
             [&layout.workspace, &layout.event, &layout.temp, &layout.tool_cache]
                 .map(|path| layout.system.native_path(path));

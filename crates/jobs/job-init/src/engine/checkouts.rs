@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use job_protocol::wire::GIT_OBJECTS_MOUNT;
+use job_protocol::work_wire::WORKSPACE;
 
 use super::{note, run_program};
 
-const WORKSPACE: &str = "/workspace";
 const ALTERNATES: &str = ".git/objects/info/alternates";
 /// How deep below the workspace a checkout is looked for.
 const MAX_DEPTH: usize = 4;

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufReader, PipeWriter, Write};
 use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -17,6 +18,7 @@ use job_protocol::docker_wire::{
     ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, NEW_LAYERS_FILE, OLD_LAYERS_FILE, Report,
 };
 use job_protocol::wire::{TOOLKIT, TOOLKIT_ADDRESS};
+use job_protocol::work_wire::WORKSPACE;
 
 use super::builders::Builders;
 use super::daemon::{self, Daemon, DaemonSpec};
@@ -140,6 +142,10 @@ fn set_up(engine: Namespaces, resolver: &Resolver) -> io::Result<SetUp> {
     let subnets = network::connect(&engine, root)?;
     let groups = control_groups::delegate(&mounts, root, engine.root)?;
     let folders = FolderRelay::start(&mounts, engine.root, &groups).context("relay the job's folders")?;
+    // The job chooses the link's target, so the link is created only after the last mount of the job's folders.
+    if let Some(target) = mounts.visit(|| Ok(fs::read_link(WORKSPACE).ok()))? {
+        symlink(target, root::in_engine(WORKSPACE)).context("link the job's workspace")?;
+    }
     root::enter_as_helper().context("switch the root directory")?;
 
     let network = engine.enter()?;
