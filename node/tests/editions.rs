@@ -16,7 +16,7 @@ async fn one_command_shows_what_changes_and_switches() {
     assert!(team.set("edition upgrade").await.contains("the edition is 0.5 already"));
 
     let said = team.set("edition upgrade --to 0.3").await;
-    assert!(said.contains("team/demo, from 0.5 to 0.3:\n  off: jobs for which"), "{said}");
+    assert!(said.contains("team/demo, from 0.5 to 0.3:\n  off: jobs get a rootless"), "{said}");
     team.register(
         "other/new",
         serde_json::json!({ "job_statuses": true, "combined_status": true, "reuse_setup": true }),

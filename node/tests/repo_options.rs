@@ -34,7 +34,7 @@ async fn every_option_is_set_by_whoever_may_and_shown_audited_and_exported() {
 
     let mut wanted = Vec::new();
     for row in options::all() {
-        let repo = format!("acme/{}", row.key());
+        let repo = format!("acme/with-{}", row.key());
         node.add_repo(&repo).await;
         let (value, argument) = other_value(row, &shown(&node, &repo, row).await);
         let args = ["repo", "add", &repo, &format!("--{}", row.flag()), &argument];

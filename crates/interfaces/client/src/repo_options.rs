@@ -4,7 +4,7 @@ use api_model::Code;
 use api_model::dto::{self, ChosenOptions, OptionsView, PutRepoReply, RepoOptions};
 use api_model::operations::repos::{GetRepo, PutRepo};
 use api_model::operations::stored_settings::PutRepoOptions;
-use clap::builder::{BoolValueParser, PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
 use cluster_state::Shape;
@@ -45,16 +45,18 @@ impl FromArgMatches for OptionArgs {
 /// Returns the flag of an option. A list has a second flag, which empties it.
 fn arguments(row: &Row) -> Vec<Arg> {
     let flag = row.flag();
-    let arg = Arg::new(row.key()).long(&flag).help(row.reference());
+    let arg = Arg::new(row.key()).long(&flag).help(row.reference()).hide_possible_values(true);
 
     vec![match row.field.shape {
         Shape::Flag => arg.value_name("true|false").value_parser(BoolValueParser::new().map(Value::from)),
         Shape::Number(limit) => {
             arg.value_name("NUMBER").value_parser(value_parser!(u64).range(..=limit).map(Value::from))
         }
-        Shape::Choice(all) => {
-            arg.value_name(all.join("|")).value_parser(PossibleValuesParser::new(all).map(Value::from))
-        }
+        Shape::Choice(all) => arg.value_name(all.join("|")).value_parser(move |text: &str| {
+            all.contains(&text)
+                .then(|| Value::from(text))
+                .ok_or_else(|| format!("expected {}", all.join(", ")))
+        }),
         Shape::List => {
             let help = format!("{} Repeat the flag for each entry; it replaces the list.", row.reference());
             let emptying = Arg::new(emptying_flag(row))
@@ -64,7 +66,7 @@ fn arguments(row: &Row) -> Vec<Arg> {
                 .conflicts_with(row.key());
             return vec![arg.value_name("ENTRY").help(help).action(ArgAction::Append), emptying];
         }
-        _ => arg.value_name("TEXT").value_parser(clap::builder::StringValueParser::new().map(Value::from)),
+        _ => arg.value_name("TEXT").value_parser(StringValueParser::new().map(Value::from)),
     }]
 }
 

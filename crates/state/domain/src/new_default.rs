@@ -87,16 +87,12 @@ new_defaults! {
             "the filter `branch` also finds the runs of that branch's pull requests";
         VolumeEviction: "volume_eviction",
             "unused volumes are removed under the disk budget";
-        WarmContainers: "warm_containers",
-            "jobs may start in warm containers";
     }
     V0_3WithRelease4 {
         QuietJobTokens: "quiet_job_tokens",
             "what a job does with a GitHub App's token starts no runs";
         StatusesOfRefs: "statuses_of_refs",
             "statuses on GitLab name their branch";
-        MachineInLog: "machine_in_log",
-            "the log of a job in a container begins with five lines about its machine";
         ProxyFirst: "proxy_first",
             "in a cluster of this edition, nodes always reach public servers through the proxy that their variables name";
     }
@@ -121,8 +117,6 @@ new_defaults! {
             "GITHUB_API_URL leads to the job's node, which also answers for Troupe's runs";
         ChainsStop: "chains_stop",
             "after 25 runs that seem to start each other, the next one waits for approval";
-        LongestPathFirst: "longest_path_first",
-            "of a run's jobs, the one with the longest path to the run's end starts first";
         CompilerCaches: "compiler_caches",
             "with --reuse-setup, compilers use the build cache by themselves";
         ForgeDeployments: "forge_deployments",
@@ -155,10 +149,6 @@ new_defaults! {
             "all files of an action named with $/ come from the commit";
         OneMemoryLimit: "one_memory_limit",
             "a job and its services draw on one memory limit, instead of dividing it";
-        KeptDirectories: "kept_directories",
-            "with --reuse-setup, Go and Cargo get their directories back whole";
-        SlowShortcutsDrop: "slow_shortcuts_drop",
-            "a node drops a shortcut that costs a job more time than it saves";
         DeploymentTools: "deployment_tools",
             "the runner image has aws, helm and similar tools in /usr/local/bin";
         ManyTagsWait: "many_tags_wait",
@@ -187,6 +177,8 @@ new_defaults! {
             "notifications name the pull request, and quote a line of the failed log";
         WideSearch: "wide_search",
             "a word in --search also finds numbers, people, jobs, tests, errors and dates";
+        FreshDispatches: "fresh_dispatches",
+            "dispatches, and runs that follow other runs, packages or deployments, take no shortcuts";
         OutsidersStayPublic: "outsiders_stay_public",
             "jobs of forks and outside events reach no private address, except the forge, the mirrors and the proxy";
     }

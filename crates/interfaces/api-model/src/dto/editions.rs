@@ -7,7 +7,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Defaults that all editions have now. Programs may still know their names.
-const RETIRED_NAMES: [&str; 2] = ["mail_to_maintainers", "personal_mail"];
+const RETIRED_NAMES: [&str; 7] = [
+    "kept_directories",
+    "longest_path_first",
+    "machine_in_log",
+    "mail_to_maintainers",
+    "personal_mail",
+    "slow_shortcuts_drop",
+    "warm_containers",
+];
 
 /// The editions of the cluster and its repositories.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
