@@ -8,8 +8,8 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
+use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStderr, Command};
 
 use crate::cli_support::{Done, finish};
 use crate::project_support::assert_has;
@@ -75,6 +75,13 @@ impl Machine {
         let node = self.node.insert(self.command(words).spawn().unwrap());
         let line = BufReader::new(node.stdout.take().unwrap()).lines().next_line().await.unwrap();
         serde_json::from_str(&line.expect("the node has ended")).unwrap()
+    }
+
+    /// Starts the node without waiting for it, and returns its standard error.
+    pub fn start_logged(&mut self, words: &str) -> Lines<BufReader<ChildStderr>> {
+        let mut command = self.command(&format!("{words} HERE"));
+        let node = self.node.insert(command.stderr(Stdio::piped()).spawn().unwrap());
+        BufReader::new(node.stderr.take().unwrap()).lines()
     }
 
     pub async fn kill(&mut self) {

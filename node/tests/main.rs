@@ -74,6 +74,7 @@ mod manual;
 mod members;
 mod migrate;
 mod missed_changes;
+mod named_editions;
 mod network;
 mod network_lists;
 mod network_records;

@@ -221,7 +221,8 @@ impl Server {
             Request::Probe => {
                 let initialized = self.raft.is_initialized().await.map_err(io::Error::other)?;
                 let visible_nodes = self.visible_nodes.borrow().clone();
-                Response::Probe(Probe { initialized, visible_nodes, ..self.me.clone() })
+                let edition = self.me.edition.filter(|_| !initialized).into();
+                Response::Probe(Probe { initialized, visible_nodes, edition, ..self.me.clone() })
             }
         })
     }

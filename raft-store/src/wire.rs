@@ -9,7 +9,7 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{BootId, ClusterId, LogIndex, Release, Reply, SinceFormat, Timestamp};
+use domain::{BootId, ClusterId, Edition, LogIndex, Release, Reply, SinceFormat, Timestamp};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
@@ -181,6 +181,9 @@ pub struct Probe {
     /// The sorted ids of the new nodes that this node can reach. The cluster forms when all nodes report the
     /// same list.
     pub visible_nodes: Vec<u64>,
+    /// The node's `edition` setting, which must be the same on all new nodes. A member sends none, so that
+    /// earlier releases can read its answer.
+    pub edition: SinceFormat<6, Option<Edition>>,
 }
 
 /// A node's answer to [`Request::Standing`].

@@ -42,6 +42,9 @@ pub enum Command {
     Init {
         #[command(flatten)]
         args: setup::Args,
+        /// Give the new cluster the defaults of an earlier release, such as 0.4 [default: the newest].
+        #[arg(long, conflicts_with = "restore")]
+        edition: Option<domain::Edition>,
         #[command(flatten)]
         restore: setup::RestoreArgs,
     },
@@ -116,9 +119,9 @@ async fn run(command: Command, options: ClusterOptions<'_>, json: bool) -> Resul
         Command::Node { command: Some(command), .. } => {
             return nodes::run(&options.client()?, command, json).await;
         }
-        Command::Init { args, restore } => {
+        Command::Init { args, edition, restore } => {
             doctor::warn_before_setup(args.config_path(), &[]).await;
-            Box::pin(setup::init(&args, &restore, json)).await?
+            Box::pin(setup::init(&args, edition, &restore, json)).await?
         }
         Command::Join { ticket, args, driver } => {
             doctor::warn_before_setup(args.config_path(), &driver).await;

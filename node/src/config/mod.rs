@@ -3,6 +3,7 @@
 
 mod backup;
 mod driver;
+mod edition;
 pub(crate) mod extract;
 mod image;
 mod mail;

@@ -30,7 +30,7 @@ pub struct Node {
     /// workspaces. A job may write more than it has reserved, until the disk is nearly full.
     pub disk_mib: u32,
     /// Maximum number of attempts at the same time, 0 to 1024; 0 means that this node runs no jobs.
-    /// If it is not set, a node that founds a cluster alone, or joins one of edition 0.5 with a token, has one for
+    /// If it is not set, a node that founds a cluster of edition 0.5 alone, or joins one with a token, has one for
     /// every 2 CPUs and 6 GiB, and at least 4.
     pub slots: u16,
     /// Whether nobody has set `slots`, so that the node may raise it. This is no setting.
@@ -90,6 +90,12 @@ pub struct Cluster {
     /// Number of nodes that form a new cluster, 1 to 7. The cluster starts when exactly this many new nodes
     /// have found each other.
     pub bootstrap_expect: usize,
+    /// Edition of a new cluster, such as "0.4", for scripts that need the defaults of that release; empty means the
+    /// newest. Use the same on all nodes that form the cluster. It does not change a cluster that exists or is
+    /// restored.
+    #[serde(with = "super::edition")]
+    #[schemars(with = "String")]
+    pub edition: Option<domain::Edition>,
     /// File with the CA's certificate.
     pub ca: PathBuf,
     /// File with this node's certificate, from `troupe ca issue`.
@@ -117,6 +123,7 @@ impl Default for Cluster {
             advertise: String::new(),
             seeds: Vec::new(),
             bootstrap_expect: 1,
+            edition: None,
             ca: PathBuf::from("ca.pem"),
             cert: PathBuf::from("node-1.pem"),
             key: PathBuf::from("node-1-key.pem"),

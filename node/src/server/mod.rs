@@ -1,6 +1,7 @@
 //! Starts a peer (cluster port, store, actors, HTTP) and stops it in order.
 
 pub(crate) mod boot;
+mod edition;
 mod error;
 mod process;
 mod proxy;
@@ -129,6 +130,7 @@ impl Server {
             cluster_addr: cluster_addr.clone(),
             seeds: config.cluster.seeds.clone(),
             bootstrap_expect: config.cluster.bootstrap_expect,
+            edition: config.cluster.edition,
             tasks: board.clone(),
             transport: Arc::new(dialer),
             incoming: Box::new(incoming),
@@ -156,6 +158,9 @@ impl Server {
         let trace_destination = trace_destination.filter(|_| !is_drill);
         let followed = store.clone();
         process.spawn(proxy::follow_edition(move || followed.state()));
+        if let Some(configured) = config.cluster.edition {
+            process.spawn(edition::warn_if_ignored(configured, store.clone()));
+        }
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             process.spawn(renewal.repeat());

@@ -14,8 +14,9 @@ const MARK: &str = "slots-follow-machine";
 
 /// Returns the configuration with which a peer runs. Call before it opens its store.
 pub fn choose_for_peer(config: &Config) -> Result<Box<Config>, Error> {
-    // A new cluster has the newest edition. A peer with a token has learned the edition when it joined.
-    if can_only_found_cluster(config) {
+    // A peer with a token has learned the edition when it joined.
+    let follows = config.cluster.edition.is_none_or(|edition| edition.has(NewDefault::SlotsFollowMachine));
+    if follows && can_only_found_cluster(config) {
         mark_if_new(&config.node.data_dir)?;
     }
     let mut config = Box::new(config.clone());

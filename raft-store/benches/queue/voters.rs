@@ -127,6 +127,7 @@ impl Voter {
             name: name(number).parse()?,
             cluster_addr: seeds[number].clone(),
             bootstrap_expect: seeds.len(),
+            edition: None,
             tasks: Default::default(),
             seeds,
             transport: Arc::new(Dialer::new(certified)),

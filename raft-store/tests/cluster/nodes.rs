@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use domain::{NodeId, TokenId};
+use domain::{Edition, NodeId, TokenId};
 use fixtures::wait::{self, Wait};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
@@ -31,6 +31,7 @@ struct Node {
     name: String,
     addr: String,
     files: Files,
+    edition: Option<Edition>,
     running: Option<Running>,
 }
 
@@ -73,7 +74,7 @@ impl Nodes {
             let addr = fixtures::own_address()?.to_string();
             let files = ca::issue(&ca, &dir.path().join(&name).join("tls"), &name.parse()?, 30)?;
             seeds.push(addr.clone());
-            nodes.push(Node { name, addr, files, running: None });
+            nodes.push(Node { name, addr, files, edition: None, running: None });
         }
         Ok(Self {
             dir,
@@ -95,7 +96,13 @@ impl Nodes {
         let n = self.nodes.len();
         let addr = fixtures::own_address()?.to_string();
         let files = ca::issue(&self.ca, &self.dir.path().join(name).join("tls"), &name.parse()?, 30)?;
-        self.nodes.push(Node { name: name.to_owned(), addr: addr.clone(), files, running: None });
+        self.nodes.push(Node {
+            name: name.to_owned(),
+            addr: addr.clone(),
+            files,
+            edition: None,
+            running: None,
+        });
         let data_dir = self.data_dir(n);
         let node = identity::load_or_create(&LocalDisk, &data_dir)?;
         let leader = self.leader().await?;
@@ -126,6 +133,11 @@ impl Nodes {
     /// The address of a node's cluster port.
     pub fn addr(&self, n: usize) -> &str {
         &self.nodes[n].addr
+    }
+
+    /// Counts from the node's next start.
+    pub fn set_edition(&mut self, n: usize, edition: Edition) {
+        self.nodes[n].edition = Some(edition);
     }
 
     /// Gives a stopped node another address.
@@ -244,6 +256,7 @@ async fn start(
         cluster_addr: node.addr.clone(),
         seeds,
         bootstrap_expect: expect,
+        edition: node.edition,
         tasks: Default::default(),
         transport: Arc::new(Dialer::new(identity)),
         incoming: Box::new(incoming),

@@ -174,6 +174,7 @@ fn first_commands() -> Result<Vec<Command>> {
             cluster: ClusterId(1),
             token: TokenId(2),
             token_hash: [3; 32],
+            edition: None.into(),
         }),
         Command::RegisterNode(NodeRegistration {
             node: NodeId(1),

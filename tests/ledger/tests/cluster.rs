@@ -54,6 +54,7 @@ impl Cluster {
             cluster: domain::ClusterId(1),
             token: domain::TokenId(1),
             token_hash: [1; 32],
+            edition: None.into(),
         });
         let nodes = [(); 3].map(|()| cluster.start(cluster.new_disk()));
         cluster.apply(state_machine::RaiseRelease { to: domain::Release::current() });

@@ -36,6 +36,26 @@ fn new_cluster_has_the_newest_edition() {
 }
 
 #[test]
+fn founded_edition_holds_from_the_first_entry_and_outlasts_the_agreement() {
+    for edition in Edition::ALL {
+        let mut cluster = Cluster::default();
+        cluster.done(state_machine::InitCluster {
+            cluster: domain::ClusterId(1),
+            token: domain::TokenId(1),
+            token_hash: [1; 32],
+            edition: Some(edition).into(),
+        });
+        assert_eq!(cluster.state.edition(), edition);
+
+        cluster.register(node_facts(NODE.0, "0.6.0"));
+        cluster.done(RaiseRelease { to: Release::SIXTH });
+        cluster.reply(put_named_repo(OTHER, "o/new"));
+        assert_eq!(cluster.state.edition(), edition);
+        assert_eq!(repo(&cluster, OTHER).edition(), edition);
+    }
+}
+
+#[test]
 fn upgraded_cluster_keeps_its_defaults_also_for_new_repositories() {
     for old in [Cluster::new(), Cluster::of_second_release(), Cluster::of_third_release()] {
         let mut cluster = upgraded(old);

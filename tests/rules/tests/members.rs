@@ -150,6 +150,7 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
         cluster: ClusterId(1),
         token: TokenId(9),
         token_hash: [9; 32],
+        edition: None.into(),
     });
     cluster.done(init);
     cluster.done(register(1, "one"));
@@ -186,6 +187,7 @@ fn a_state_without_members_has_the_hash_it_had_before_there_were_any() {
         cluster: ClusterId(1),
         token: TokenId(9),
         token_hash: [9; 32],
+        edition: None.into(),
     });
     cluster.done(init);
     // The previous version computed this hash. This version must be able to read its snapshots.

@@ -281,6 +281,7 @@ async fn open(
         cluster_addr: SimNetwork::addr(index),
         seeds: setting.seeds,
         bootstrap_expect: setting.expect,
+        edition: None,
         tasks: Default::default(),
         incoming: Box::new(network.start(index)),
         transport: Arc::new(Dial { network, from: index }),

@@ -47,6 +47,7 @@ impl World {
             cluster: ClusterId(1),
             token: self.tokens[&User::Admin],
             token_hash: [1; 32],
+            edition: None.into(),
         });
         self.start_nodes();
         self.must(AnnounceKeys { node: NODES[0], keys: [KeyId([1; 4])].into() });

@@ -73,7 +73,11 @@ pub async fn find_all(client: &Client, git: &Git) -> Result<Vec<CheckoutRepo>, F
 
 /// Returns the checkout's only repository, or else that of its remote `origin`.
 pub async fn find(client: &Client, git: &Git) -> Result<CheckoutRepo, Failure> {
-    let mut all = find_all(client, git).await?;
+    choose(find_all(client, git).await?)
+}
+
+/// Takes what [`find_all`] has returned.
+pub fn choose(mut all: Vec<CheckoutRepo>) -> Result<CheckoutRepo, Failure> {
     let names = Vec::from_iter(all.iter().map(|repo| repo.name.as_str())).join(", ");
     if all.len() > 1 {
         all.retain(|repo| repo.remotes.iter().any(|remote| remote == "origin"));

@@ -111,7 +111,9 @@ async fn export(client: &Client, secret_names: bool, json: bool) -> Result<(), F
         .chain(export.settings.get("cluster"))
         .any(|table| table["edition"] == domain::Edition::V0_2.as_str())
     {
-        output::warn(["no other cluster takes edition 0.2; `troupe edition upgrade` leaves it"]);
+        output::warn([
+            "only a cluster that was founded with edition 0.2 takes that edition; `troupe edition upgrade` leaves it",
+        ]);
     }
     if export.unnamed_secrets > 0 {
         let secrets = count(export.unnamed_secrets as usize, "secret");

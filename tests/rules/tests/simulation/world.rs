@@ -64,6 +64,7 @@ impl World {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [1; 32],
+            edition: None.into(),
         });
         let repo = put_repo(REPO, "https://example.com/o/r", None);
         for command in [init, repo] {

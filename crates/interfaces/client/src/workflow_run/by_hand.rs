@@ -7,7 +7,7 @@ use crate::dispatches::{self, DispatchArgs};
 use crate::{Failure, input};
 
 /// The options that only a run of the working tree has.
-const OF_WORKING_TREE: [&str; 11] = [
+const OF_WORKING_TREE: [&str; 12] = [
     "cluster",
     "event",
     "input",
@@ -19,6 +19,7 @@ const OF_WORKING_TREE: [&str; 11] = [
     "docker",
     "artifacts",
     "config",
+    "edition",
 ];
 
 #[derive(Debug, clap::Args)]

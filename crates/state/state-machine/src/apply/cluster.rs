@@ -2,7 +2,8 @@
 
 use cluster_state::ClusterState;
 use domain::{
-    ClusterId, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Restore, Right, Timestamp, Token, TokenId,
+    ClusterId, Edition, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Restore, Right, SinceFormat,
+    Timestamp, Token, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,9 @@ pub struct InitCluster {
     pub token: TokenId,
     /// SHA-256 of the admin token's secret.
     pub token_hash: [u8; 32],
+    /// None leaves the choice to the first agreement on a release. This field needs no capability: a cluster
+    /// forms only if all its founders name the same edition, so they can all read it.
+    pub edition: SinceFormat<6, Option<Edition>>,
 }
 
 impl ApplyCommand for InitCluster {
@@ -27,11 +31,15 @@ impl ApplyCommand for InitCluster {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { cluster, token, token_hash: hash } = *self;
+        let Self { cluster, token, token_hash: hash, edition } = *self;
         if context.state.cluster.is_some() {
             return Err(Refusal::AlreadyDone { what: "initialising the cluster".to_owned() });
         }
         context.state.cluster = Some(cluster);
+        if let Some(edition) = *edition {
+            context.state.recorded_edition.insert((), edition);
+        }
+
         let name = "bootstrap".to_owned();
         let created_at = context.state.now;
         let bootstrap = Token {

@@ -34,7 +34,8 @@ impl ApplyCommand for RaiseRelease {
                 let from = std::mem::replace(&mut state.release, self.to);
                 if !from.has(Capability::BlobCopies) {
                     // Every cluster begins at release 0.1. Without repositories, it has no defaults to keep.
-                    if self.to.has(Capability::Editions) && state.repos.is_empty() {
+                    let is_undecided = state.repos.is_empty() && state.recorded_edition.is_empty();
+                    if self.to.has(Capability::Editions) && is_undecided {
                         state.recorded_edition.insert((), Edition::newest_in(self.to));
                     }
                     start_workflow_run_numbers(state);
