@@ -42,7 +42,7 @@ readonly PARTS=(
     "runner-image   the image of jobs"
     "setups         fresh and reused set-ups of real package managers"
     "shortcuts      histories with all shortcuts and with none"
-    "releases       the scenarios of releases 0.1 to 0.4, with their binaries and with this one"
+    "releases       the scenarios of releases 0.1 to 0.5, on their own data and on new clusters"
     "failure-kinds  100 pull requests with pytest, flaky tests, broken bases and real faults"
     "verdicts       histories of refs, statuses and approvals"
     "ledger         twenty simulated years of faults and restores"
@@ -125,7 +125,7 @@ compare_shortcuts() {
 
 compare_releases() {
     scripts/test.sh --no-tests=pass -E 'none()' &&
-        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3 0.4
+        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3 0.4 0.5
 }
 
 # Arguments: ENGINE

@@ -4,7 +4,7 @@ import json
 
 from harness.processes import until
 from harness.project import CHECKOUT, Project, job, workflow
-from scenario import EVERY_RELEASE, Steps, documented
+from scenario import EVERY_RELEASE, Correction, Steps, documented
 
 
 def hold_deployment(project: Project) -> str:
@@ -24,7 +24,13 @@ def deployment_waits_for_its_approval(project: Project) -> Steps:
     yield project.effects(run) | {"before": before}
 
 
-@documented("0.1 0.2 0.3", needs_approval=False, succeeds=True, today={"needs_approval": True, "succeeds": False})
+@documented(
+    "0.1 0.2 0.3",
+    Correction("A call without options silently turned the approval off.", {"needs_approval": True, "succeeds": False}),
+    needs_edition="The call must fail, so that the script notices. Release 0.4 promises that it succeeds.",
+    needs_approval=False,
+    succeeds=True,
+)
 @documented("0.4 0.5", needs_approval=True, succeeds=True)
 def environment_is_set_without_options(project: Project) -> Steps:
     hold_deployment(project)
@@ -34,8 +40,12 @@ def environment_is_set_without_options(project: Project) -> Steps:
     yield {"needs_approval": environment["approval"], "succeeds": done.returncode == 0}
 
 
-@documented("0.1 0.2 0.3", outcome="succeeded", today={"outcome": "failed", "names_failure": True})
-@documented("0.4", outcome="failed", today={"names_failure": True})
+@documented(
+    "0.1 0.2 0.3",
+    Correction("A job that waited for an approval deployed without one.", {"outcome": "failed", "names_failure": True}),
+    outcome="succeeded",
+)
+@documented("0.4", Correction("The command did not say that it had failed a job.", {"names_failure": True}), outcome="failed")
 @documented("0.5", outcome="failed", names_failure=True)
 def environment_is_removed_while_a_job_waits(project: Project) -> Steps:
     run = hold_deployment(project)
@@ -44,8 +54,18 @@ def environment_is_removed_while_a_job_waits(project: Project) -> Steps:
     yield project.effects(run) | {"names_failure": f"{run}.0" in done.stderr, "code": done.returncode}
 
 
-@documented("0.3", keeps_secret=False, says_removed=True, today={"keeps_secret": True, "says_removed": False})
-@documented("0.4", keeps_secret=True, says_removed=True)
+@documented(
+    "0.3",
+    Correction("Disabling a repository deleted its secrets and settings.", {"keeps_secret": True, "says_removed": False}),
+    keeps_secret=False,
+    says_removed=True,
+)
+@documented(
+    "0.4",
+    needs_edition="The field `removed` has the name. Release 0.5 promises that it is empty.",
+    keeps_secret=True,
+    says_removed=True,
+)
 @documented("0.5", keeps_secret=True, says_removed=False)
 def repository_is_disabled_and_enabled_again(project: Project) -> Steps:
     node = project.node
@@ -72,7 +92,7 @@ def removed_repository_loses_its_secrets_but_not_its_runs(project: Project) -> S
     yield project.effects(run) | {"keeps_secret": "WORD" in project.cli("secret list REPO")}
 
 
-@documented("0.1 0.2", got="main live")
+@documented("0.1 0.2", needs_edition="A dispatch takes main. Release 0.3 promises the default branch.", got="main live")
 @documented("0.3 0.4 0.5", got="trunk live")
 def dispatch_names_no_ref(project: Project) -> Steps:
     on = {"workflow_dispatch": {"inputs": {"to": {"default": "test"}}}}
@@ -108,7 +128,16 @@ def token_keeps_its_right(project: Project) -> Steps:
     yield {"reads": codes[0], "submits": codes[1] == 0, "refusal": codes[1]}
 
 
-@documented("0.4", code=0, branch="main")
+@documented(
+    "0.4",
+    Correction(
+        "A repository that was switched to edition 0.3 still had some defaults of 0.4.",
+        {"code": 4, "branch": None},
+        is_only_for_new_clusters=True,
+    ),
+    code=0,
+    branch="main",
+)
 @documented("0.5", code=4, branch=None)
 def older_edition_keeps_what_its_last_release_did(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="gitlab")
@@ -119,7 +148,7 @@ def older_edition_keeps_what_its_last_release_did(project: Project) -> Steps:
     yield project.build("new") | {"code": done.returncode, "branch": project.final_status("troupe / CI").get("ref")}
 
 
-@documented("0.1 0.2", has_name=False)
+@documented("0.1 0.2", needs_edition="The actor is the token's id. Release 0.3 promises its name.", has_name=False)
 @documented("0.3 0.4 0.5", has_name=True)
 def token_is_the_actor(project: Project) -> Steps:
     project.register(workflow("workflow_dispatch", say=job("echo saw actor=$GITHUB_ACTOR")))
@@ -129,7 +158,11 @@ def token_is_the_actor(project: Project) -> Steps:
     yield {"has_name": project.effects(run)["actor"] == "token:starter"}
 
 
-@documented("0.2", finds_pull_request=False)
+@documented(
+    "0.2",
+    needs_edition="The filter leaves out the branch's pull requests. Release 0.3 promises to find them.",
+    finds_pull_request=False,
+)
 @documented("0.3 0.4 0.5", finds_pull_request=True)
 def runs_are_filtered_by_branch(project: Project) -> Steps:
     project.register(workflow("pull_request", test=job("true")))

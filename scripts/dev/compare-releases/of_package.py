@@ -9,7 +9,7 @@ from pathlib import Path
 from harness.processes import Failure
 from harness.project import Project
 from releases import ROOT, commit_of
-from scenario import Steps, documented
+from scenario import Correction, Steps, documented
 
 
 def install_on_arm(binary: Path, work: Path, machine: Path) -> None:
@@ -41,7 +41,16 @@ def install_on_arm(binary: Path, work: Path, machine: Path) -> None:
     run("dpkg", f"--root={machine}", f"--log={work}/dpkg.log", forced, "--install", *work.glob("*.deb"))
 
 
-@documented("0.2 0.3", lost_files=[], takes_ubuntu_latest=True)
+@documented(
+    "0.2 0.3",
+    Correction(
+        "An Arm machine took the jobs for ubuntu-latest, which is GitHub's label for x64.",
+        {"takes_ubuntu_latest": False},
+        is_only_for_new_clusters=True,
+    ),
+    lost_files=[],
+    takes_ubuntu_latest=True,
+)
 def package_is_upgraded_on_arm(project: Project) -> Steps:
     machine = project.folder / "machine"
     install_on_arm(project.node.binary, project.folder / "old", machine)

@@ -21,10 +21,22 @@ def push_gets_sources_secrets_and_variables(project: Project) -> Steps:
     script = """echo saw note=$(cat NOTE); echo saw secret=$WORD; echo saw length=${#WORD}
         echo saw variable=${{ vars.COLOUR }}; echo saw number=$GITHUB_RUN_NUMBER
         echo saw event=$GITHUB_EVENT_NAME $GITHUB_REF $GITHUB_ACTOR $GITHUB_REPOSITORY $GITHUB_JOB $CI"""
-    project.register(workflow(build=job(CHECKOUT, script, PRINT_RUNNER, env={"WORD": "${{ secrets.WORD }}"})))
+    project.register(workflow(build=job(CHECKOUT, script, env={"WORD": "${{ secrets.WORD }}"})))
     project.cli("secret set REPO WORD", given="sesame")
     project.cli("variable set REPO COLOUR blue")
     project.build("old")
+    yield None
+    yield project.build("new")
+
+
+@documented(
+    "0.1 0.2 0.3 0.4",
+    needs_edition="`runner.name` is the node's name. Release 0.5 promises another name in each job.",
+    runner="peer",
+)
+@documented("0.5", runner="peer-")
+def runner_is_named_after_its_node(project: Project) -> Steps:
+    project.register(workflow(say=job(PRINT_RUNNER)))
     yield None
     yield project.build("new")
 
@@ -61,7 +73,12 @@ def failure_skips_later_jobs_and_reaches_the_forge(project: Project) -> Steps:
     yield project.build("new") | {"status": project.final_status("troupe / CI")["state"]}
 
 
-@documented("0.3", subject="ref:refs/heads/main", saves_cache=True)
+@documented(
+    "0.3",
+    needs_edition="The job keeps main's identity and saves caches. Release 0.4 promises that it loses both.",
+    subject="ref:refs/heads/main",
+    saves_cache=True,
+)
 @documented("0.4 0.5", subject="untrusted_input", saves_cache=False)
 def job_of_main_also_checks_out_pages(project: Project) -> Steps:
     project.git("switch", "--quiet", "--orphan", "gh-pages")
@@ -79,7 +96,11 @@ def job_of_main_also_checks_out_pages(project: Project) -> Steps:
     yield project.build("new") | {"saves_cache": "of-pages" in project.cli("cache list REPO")}
 
 
-@documented("0.2 0.3", states=["success", "failure"])
+@documented(
+    "0.2 0.3",
+    needs_edition="Each workflow has a status under its path. Release 0.4 promises one shared status and no other.",
+    states=["success", "failure"],
+)
 def workflows_of_one_name_report_under_their_paths(project: Project) -> Steps:
     """Only the upgrade page of 0.4 says that the earlier releases did so."""
     project.register(workflow(test=job("true")), reports_to="github")
@@ -89,7 +110,7 @@ def workflows_of_one_name_report_under_their_paths(project: Project) -> Steps:
     yield {"states": [project.final_status(f"troupe / .github/workflows/{file}.yml")["state"] for file in ("ci", "twin")]}
 
 
-@documented("0.1 0.2 0.3", branch=None)
+@documented("0.1 0.2 0.3", needs_edition="The status names no branch. Release 0.4 promises that it does.", branch=None)
 @documented("0.4 0.5", branch="main")
 def status_reaches_gitlab(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="gitlab")
@@ -97,8 +118,12 @@ def status_reaches_gitlab(project: Project) -> Steps:
     yield project.build("new") | {"branch": project.final_status("troupe / CI").get("ref")}
 
 
-@documented("0.2 0.3 0.4", direct="", called="")
-# In edition 0.5, each of these names holds the job's token.
+@documented(
+    "0.2 0.3 0.4",
+    needs_edition="`secrets.GITEA_TOKEN` is empty. Release 0.5 promises that it holds the job's token.",
+    direct="",
+    called="",
+)
 @documented("0.5", direct="******", called="***")
 def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     first = job("echo saw direct=${{ secrets.GITEA_TOKEN }}$FORGEJO_TOKEN")
@@ -111,16 +136,21 @@ def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented("0.4", outcome="succeeded", got="new ***", runner="worker")
+@documented(
+    "0.4",
+    needs_edition="A worker of 0.4 does not know the defaults of edition 0.5, so it gets no jobs of that edition.",
+    outcome="succeeded",
+    got="new ***",
+    runner="worker",
+)
 @documented("0.5", outcome="succeeded", got="new ***", runner="worker-")
 def worker_joins_from_an_unchanged_image(project: Project) -> Steps:
     script = "echo saw got=$(cat NOTE) ${{ secrets.WORD }}"
     build = job(CHECKOUT, script, PRINT_RUNNER, action("upload-artifact", name="dist", path="NOTE")) | {"runs-on": "worker"}
     project.register(workflow(build=build))
     project.cli("secret set REPO WORD", given="sesame")
-    image = project.node.binary
     yield None
-    project.node.join_worker(image)
+    project.node.join_worker(project.node.binary_of_workers)
     yield project.build("new")
 
 

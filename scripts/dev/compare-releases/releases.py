@@ -17,6 +17,11 @@ def find_binary(name: str) -> Path:
     return Path(run(ROOT / "scripts/dev/released-binary.sh", COMMITS[name]))
 
 
+def edition_of(release: str) -> str:
+    """Releases 0.1 and 0.2 have one edition."""
+    return "0.2" if release == "0.1" else release
+
+
 def commit_of(binary: Path) -> str | None:
     """Returns None for a binary of the working tree. released-binary.sh names each folder after its commit."""
     return binary.parent.name if binary.parent.name in COMMITS.values() else None

@@ -11,9 +11,22 @@ class Sandbox(Node):
         super().__init__(binary, folder / "peer")
         self.folder = self.home.parent
         self.forge = self.enter_context(self.create_forge())
-        self.settings |= self.settings_of(self.name)
-        if self.release() != "0.1":
-            self.settings |= {"actions.source": self.forge.url, "actions.node_url": "", "actions.node_musl_url": ""}
+        # A worker starts from a machine image, which an upgrade of the peer does not change.
+        self.binary_of_workers = self.binary
+        self.settings |= self.settings_of(self.name) | self.settings_of_actions()
+
+    def settings_of_actions(self) -> Settings:
+        """These keep the node from asking servers of the internet. Release 0.1 has none of them."""
+        if self.release() == "0.1":
+            return {}
+        return {"actions.source": self.forge.url, "actions.node_url": "", "actions.node_musl_url": ""}
+
+    def restart_with(self, binary: Path) -> None:
+        self.stop()
+        self.binary = binary
+        self.settings |= self.settings_of_actions()
+        self.write_config()
+        self.start()
 
     def create_forge(self) -> Forge:
         return Forge(self.folder / "git")
