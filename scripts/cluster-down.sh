@@ -22,8 +22,6 @@ source "$ROOT/scripts/lib/cluster.sh"
 readonly WAIT=${TROUPE_DEMO_WAIT:-30}
 NODES=''
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 # Runs the command with the arguments PID NAME for each running process of the cluster. Fails if none runs.
 each_process() {
     local n pid some=1

@@ -38,8 +38,6 @@ NODES='' PORT='' TROUPE=''
 
 # --- settings and existing state ----------------------------------------------------------------------------
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 # Refuses a directory with other contents, because cluster-down.sh --purge deletes the whole directory.
 claim_directory() {
     [[ $DEMO != *[\'\":\\$'\n']* ]] || die "TROUPE_DEMO_DIR is $DEMO" \

@@ -53,8 +53,6 @@ WORK=$(mktemp -d)
 readonly WORK
 trap 'rm -rf --one-file-system "$WORK"' EXIT
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 # Runs a command without output. Prints the end of its output if it fails.
 quietly() {
     "$@" >"$WORK/quietly.log" 2>&1 </dev/null && return 0

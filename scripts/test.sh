@@ -195,8 +195,6 @@ finish() {
     fi
 }
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "scripts/test.sh"; }
-
 main() {
     case ${1:-} in -h | --help) usage; return 0 ;; esac
 

@@ -19,8 +19,6 @@ source "$ROOT/scripts/lib/common.sh"
 
 readonly HERE=$ROOT/target/bench-again IMAGE=troupe/bench-again:local
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 # Writes a project whose lock file names tarballs in the image.
 make_project() {
     mkdir -p project tarballs

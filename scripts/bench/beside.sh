@@ -24,8 +24,6 @@ PORT=17000 BENCH=$HERE/run
 # shellcheck source=scripts/lib/bench.sh
 source scripts/lib/bench.sh
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 # Builds the optimized binary of the source folder SOURCE and copies it to TO. Arguments: SOURCE TO
 build() {
     # These are the settings of the profile `dist`, which earlier commits lack.

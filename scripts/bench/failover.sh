@@ -23,8 +23,6 @@ PORT=${BENCH_PORT:-17000}
 source "$ROOT/scripts/lib/bench.sh"
 BENCH=$(realpath -m "${BENCH_DIR:-target/bench}")/failover
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 build() {
     local target
     TROUPE=${TROUPE_BIN:-}

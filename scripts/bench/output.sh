@@ -25,8 +25,6 @@ readonly MB=${BENCH_MB:-1000} IMAGE=troupe/busybox:local DATA=$BENCH/data GIT_PO
 readonly GATE='mkfifo gate; cat gate'
 SERVERS=() JOB='' WORKSPACE='' BEGUN=0
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "${BASH_SOURCE[0]}"; }
-
 troupe_start() {
     TROUPE_RUNNER__EXECUTOR=docker TROUPE_RUNNER__NETWORK_GUARD=false \
         TROUPE_SECRETS__KEY_FILE=$BENCH/key TROUPE_NODE__MEMORY_MIB=8192 \

@@ -10,8 +10,6 @@ BENCH=$HERE/troupe
 PIDS=() RABBIT=()
 PATH=${BENCH_RABBITMQ:-/usr/lib/rabbitmq/bin}:$PATH
 
-usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$ROOT/scripts/bench/${PROGRAM#bench-}.sh"; }
-
 # Installs what is missing. Arguments: further COMMAND:PACKAGE...
 install_missing() {
     local packages

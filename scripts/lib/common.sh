@@ -6,6 +6,9 @@
 
 say() { printf '%s: %s\n' "$PROGRAM" "$*"; }
 
+# Prints the comment at the top of the script. The PROGRAM bench-NAME is scripts/bench/NAME.sh.
+usage() { sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$ROOT/scripts/${PROGRAM/#bench-/bench/}.sh"; }
+
 # Prints an error and exits. Arguments: ERROR [WHAT TO DO, one argument per line]...
 die() {
     printf '%s: error: %s\n' "$PROGRAM" "$1" >&2

@@ -122,6 +122,11 @@ fn pages_are_short() {
 }
 
 #[test]
+fn only_pages_on_upgrades_mention_editions() {
+    check_each(documents::editions);
+}
+
+#[test]
 fn decisions_have_unique_numbers() {
     check(documents::decisions);
 }
