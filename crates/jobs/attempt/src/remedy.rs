@@ -54,8 +54,24 @@ pub(crate) fn service_remedy(output: &str, inputs: &JobInputs) -> Option<String>
 /// Returns None if this job does not have the difference.
 fn explain_difference(difference: Difference, inputs: &JobInputs) -> Option<String> {
     let applies = difference != Difference::StrictRights || inputs.containers.extras.rights == Rights::Strict;
+
+    let comes_with_edition = match difference {
+        Difference::StrictRights => !inputs.edition.has(NewDefault::OrdinaryRights),
+        Difference::MountedWorkspace => !inputs.edition.has(NewDefault::OneFileSystem),
+        _ => false,
+    };
+    let upgrade = if comes_with_edition {
+        " In editions before 0.5, this holds for every job, until `troupe edition upgrade`."
+    } else {
+        ""
+    };
+
     applies.then(|| {
-        format!("this may be a difference from GitHub. {} {}", difference.effect(), difference.reason())
+        format!(
+            "this may be a difference from GitHub. {} {}{upgrade}",
+            difference.effect(),
+            difference.reason()
+        )
     })
 }
 

@@ -32,9 +32,8 @@ impl Difference {
         match self {
             Self::DeviceFiles => "Root lacks the capability `MKNOD`, so it cannot create device files.",
             Self::StrictRights => {
-                "For forks, outside events and editions before 0.5, root also lacks `AUDIT_WRITE`, `FSETID`, \
-                 `NET_BIND_SERVICE`, `NET_RAW`, `SETFCAP`, `SETPCAP` and `SYS_CHROOT`, and sudo works only in runner \
-                 images."
+                "For forks and outside events, root also lacks `AUDIT_WRITE`, `FSETID`, `NET_BIND_SERVICE`, \
+                 `NET_RAW`, `SETFCAP`, `SETPCAP` and `SYS_CHROOT`, and sudo works only in runner images."
             }
             Self::FirstProcess => {
                 "The command of a service or container step is not process 1, which s6-overlay and systemd need. Start \
@@ -62,17 +61,14 @@ impl Difference {
             Self::DeviceFiles => {
                 "The node reads a job's files, and a device among them could be its own disk."
             }
-            Self::StrictRights => {
-                "Strangers should reach less of the node's kernel, and older editions keep their defaults until \
-                 `troupe edition upgrade`."
-            }
+            Self::StrictRights => "Strangers should reach less of the node's kernel.",
             Self::FirstProcess => "Troupe's init must be able to end the container when its node is lost.",
             Self::Limits => "Jobs share their node.",
             Self::OwnFiles => "They hold the init and its link to the node.",
             Self::MountedWorkspace => {
                 "A job needs mounts for container steps, a local action that its commit lacks, volumes of the \
                  workspace or below `/workspace`, a rootful engine, a read-only container, \
-                 a user other than root or `runner`, a node without root, or an edition before 0.5."
+                 a user other than root or `runner`, or a node without root."
             }
             Self::UdpPorts => "No port is opened on the node, and the init relays only TCP.",
             Self::ServiceRequests => "Services run on the node's own engine.",
