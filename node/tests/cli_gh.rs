@@ -199,3 +199,47 @@ async fn number_outside_a_checkout_has_its_released_exit_codes() {
     }
     project.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repository_wins_over_a_cache_of_its_name() {
+    let project = Project::start(WORKFLOW).await;
+    let node = &project.node;
+    let checkout = project.clone_repo();
+    node.add_repo("other").await;
+    for (repo, key) in
+        [("demo", "demo"), ("demo", "other"), ("demo", "npm"), ("demo", "cargo"), ("other", "a")]
+    {
+        crate::caches::keep(node, repo, "refs/heads/main", key).await;
+    }
+    let (_, limited) =
+        node.post("/v1/tokens", json!({ "name": "ann", "right": "admin", "repos": ["demo"] })).await;
+
+    for (token, word, expected) in [
+        (node.token.as_str(), "other", "removed 1 cache of other\n"),
+        (limited["token"].as_str().unwrap(), "npm", "removed 1 cache of demo\n"),
+        (node.token.as_str(), "demo", "removed 3 caches of demo\n"),
+    ] {
+        let done = project.troupe_in(&checkout, token, &["cache", "remove", word]).await;
+        assert_eq!(done.text(), expected, "{}", done.stderr);
+    }
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_and_values_that_look_like_gh_keep_their_released_meaning() {
+    let workflow = "name: '2027'
+on: push
+jobs: { test: { name: '20270104120', runs-on: linux, steps: [run: echo tool --json=all] } }";
+    let project = Project::start(workflow).await;
+    let (checkout, _) = push_main(&project).await;
+    for (line, expected) in [
+        ("logs --job 20270104120", "tool --json=all"),
+        ("logs --grep --json=all", "tool --json=all"),
+        ("runs --workflow 2027", "succeeded"),
+        ("runs --workflow 2027 --repo removed", "="),
+    ] {
+        let done = type_in(&project, &checkout, &split_commands(line)[0]).await;
+        assert!(done.code == 0 && meets(&done, expected), "{line}: {}{}", done.text(), done.stderr);
+    }
+    project.node.stop().await;
+}

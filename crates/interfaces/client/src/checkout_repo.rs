@@ -97,6 +97,13 @@ pub async fn name_or_default(client: &Client, given: Option<impl ToString>) -> R
 /// Returns the newest run of the branch that is checked out, and says which that is. On a detached `HEAD`, any branch
 /// counts.
 pub async fn newest_run(client: &Client) -> Result<RunView, Failure> {
+    let run = find_newest_run(client).await?;
+    output::notice(&table::sanitize(&format!("using {}", run_view::summary(&run))));
+    Ok(run)
+}
+
+/// Like [`newest_run`], but prints nothing.
+pub async fn find_newest_run(client: &Client) -> Result<RunView, Failure> {
     let git = Git::in_dir(Path::new("."));
     let repo = find(client, &git).await?.name;
     let branch = git.try_run(&["symbolic-ref", "--quiet", "--short", "HEAD"]).await?;
@@ -110,6 +117,5 @@ pub async fn newest_run(client: &Client) -> Result<RunView, Failure> {
         let of_branch = branch.map(|branch| format!(" of the branch {branch}")).unwrap_or_default();
         return Err(Failure::NoDefault { what: "a run", why: format!("{repo} has none{of_branch}") });
     };
-    output::notice(&table::sanitize(&format!("using {}", run_view::summary(&run))));
     Ok(run)
 }

@@ -88,10 +88,29 @@ impl TargetArgs {
     /// Resolves the arguments to a run or job, plus an attempt number if one was given.
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let newest = Reference { run: RunName::Newest, job: None, attempt: None };
-        let mut reference = self.target.clone().unwrap_or(newest).with_job(self.job.as_deref())?;
+        let given = self.target.clone().unwrap_or(newest);
+        let mut reference = given.clone().with_job(self.job.as_deref())?;
+
+        // Released programs mean a job of the newest run, also if its name looks like a number of gh.
+        if given.run == RunName::Newest
+            && matches!(reference.run, RunName::Number(..))
+            && let Some(name) = self.job.as_deref().filter(|_| self.repo.is_none())
+            && newest_run_has_job(client, name).await?
+        {
+            reference.run = RunName::Newest;
+        }
+
         reference.run = in_repo(client, reference.run, self.repo.as_ref()).await?;
         target(client, &reference).await
     }
+}
+
+async fn newest_run_has_job(client: &Client, name: &str) -> Result<bool, Failure> {
+    let id = match checkout_repo::find_newest_run(client).await {
+        Err(Failure::NoDefault { .. }) => return Ok(false),
+        run => client.parse_id(&run?.id)?,
+    };
+    Ok(!matching_jobs(&run_view::fetch(client, id).await?, name).is_empty())
 }
 
 pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {

@@ -141,6 +141,15 @@ pub async fn resolve_file(client: &Client, repo: &str, wanted: &str) -> Result<S
     Ok(found.map_or_else(|| wanted.to_owned(), |workflow| workflow.path))
 }
 
+/// Returns None if no workflow has the id, or if the repository does not exist.
+pub async fn path_with_id(client: &Client, repo: String, id: u64) -> Result<Option<String>, Failure> {
+    let all = match client.get(&ListWorkflows { repo }).await {
+        Err(failure) if failure.is_not_found() => return Ok(None),
+        list => list?.items,
+    };
+    Ok(all.into_iter().map(|one| one.path).find(|path| fields::numeric_id(path) == id))
+}
+
 async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<(), Failure> {
     let answer = client.call(&ListWorkflows { repo: args.repo.resolve(client).await? }).await?;
     let mut report = json!(answer);

@@ -6,9 +6,9 @@ use domain::RepoName;
 
 use super::{CacheFilter, cache_id, fetch_all};
 use crate::{Client, Failure, checkout_repo, output};
+use api_model::Problem;
 use api_model::dto::{CacheView, CachesRemoved};
-use api_model::operations::caches::{ListCaches, RemoveCaches};
-use api_model::{Code, Problem};
+use api_model::operations::caches::RemoveCaches;
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true).args(["subject", "all", "key"]))]
@@ -33,49 +33,50 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<(), Failure>
     if args.subject.is_none() && !args.all && args.filter.key.as_deref() == Some("") {
         return Err(Problem::invalid("--key", "is empty; to remove all caches, use --all").into());
     }
-    let (repo, requests) = match named_repo(client, &args).await? {
-        Some(repo) => {
-            (repo.clone(), vec![RemoveCaches { repo, key: args.filter.key, scope: args.filter.scope }])
-        }
+
+    let (repo, removed) = match possible_repo(&args) {
+        Some(word) => remove_by_word(client, word, &args).await?,
         None => {
             let repo = checkout_repo::name_or_default(client, args.repo.as_ref()).await?;
-            let requests = plan(&repo, &fetch_all(client, &repo, &args.filter).await?, &args)?;
-            (repo, requests)
+            let removed = remove_chosen(client, &repo, &args).await?;
+            (repo, removed)
         }
     };
-    let mut removed = 0;
-    for request in &requests {
-        removed += client.get(request).await?.removed;
-    }
+
     let done = format!("removed {} of {repo}", common::text::count(removed, "cache"));
     output::print_result(&CachesRemoved { removed }, &done, json)
 }
 
-/// Returns the argument if it stands for a repository.
-async fn named_repo(client: &Client, args: &Args) -> Result<Option<String>, Failure> {
-    let word = args.subject.clone().filter(|word| word.parse::<RepoName>().is_ok());
-    let Some(word) = word.filter(|_| args.repo.is_none() && args.filter.git_ref.is_none()) else {
-        return Ok(None);
+/// Returns the argument if it can stand for a repository.
+fn possible_repo(args: &Args) -> Option<&str> {
+    let word = args.subject.as_deref().filter(|word| word.parse::<RepoName>().is_ok());
+    word.filter(|_| args.repo.is_none() && args.filter.git_ref.is_none())
+}
+
+/// Released programs name a repository, so the word is a cache only if there is no such repository. Returns the
+/// repository, and how many of its caches were removed.
+async fn remove_by_word(client: &Client, word: &str, args: &Args) -> Result<(String, usize), Failure> {
+    let CacheFilter { key, scope, .. } = &args.filter;
+    let request = RemoveCaches { repo: word.to_owned(), key: key.clone(), scope: scope.clone() };
+    let no_repo = match client.get(&request).await {
+        Err(failure) if failure.is_not_found() && key.is_none() && scope.is_none() => failure,
+        answer => return Ok((request.repo, answer?.removed)),
     };
-    if args.filter.key.is_some() || args.filter.scope.is_some() {
-        return Ok(Some(word));
+
+    let own = match checkout_repo::name_or_default(client, None::<&str>).await {
+        Err(Failure::NoDefault { .. }) => return Err(no_repo),
+        own => own?,
+    };
+    let removed = remove_chosen(client, &own, args).await?;
+    Ok((own, removed))
+}
+
+async fn remove_chosen(client: &Client, repo: &str, args: &Args) -> Result<usize, Failure> {
+    let mut removed = 0;
+    for request in plan(repo, &fetch_all(client, repo, &args.filter).await?, args)? {
+        removed += client.get(&request).await?.removed;
     }
-    let Ok(own) = checkout_repo::name_or_default(client, None::<&str>).await else { return Ok(Some(word)) };
-    let is_cache = fetch_all(client, &own, &args.filter).await?.iter().any(|cache| is_named(cache, &word));
-    match client.get(&ListCaches { repo: word.clone(), limit: Some(1), ..ListCaches::default() }).await {
-        Err(failure) if is_cache && (failure.is_not_found() || failure.has_code(Code::Forbidden)) => Ok(None),
-        Err(failure) if failure.is_not_found() => {
-            Err(Problem::not_found("cache", &format!("{word:?} in {own}, and no repository of that name"))
-                .into())
-        }
-        Ok(_) if is_cache => {
-            let why = format!(
-                "names both a repository and a cache\nfor the cache, add --repo {own}; for the repository, use --all --repo {word}"
-            );
-            Err(Problem::invalid(&word, why).into())
-        }
-        answer => answer.map(|_| Some(word)),
-    }
+    Ok(removed)
 }
 
 fn is_named(cache: &CacheView, word: &str) -> bool {
@@ -88,7 +89,10 @@ fn plan(repo: &str, caches: &[CacheView], args: &Args) -> Result<Vec<RemoveCache
     let (chosen, others): (Vec<_>, Vec<_>) = caches.iter().partition(is_chosen);
     let scopes = BTreeSet::from_iter(chosen.iter().map(|cache| &cache.scope));
     let key = match (&args.subject, chosen.first()) {
-        (Some(word), None) => return Err(Problem::not_found("cache", &format!("{word:?} in {repo}"))),
+        (Some(word), None) => {
+            let other = if possible_repo(args).is_some() { ", and no repository of that name" } else { "" };
+            return Err(Problem::not_found("cache", &format!("{word:?} in {repo}{other}")));
+        }
         (Some(_), Some(cache)) => Some(cache.key.clone()),
         (None, None) if args.all && !args.succeed_on_no_caches => {
             return Err(Problem::not_found("caches", &"to remove; --succeed-on-no-caches accepts that"));

@@ -32,6 +32,15 @@ impl<'a> Invocation<'a> {
         Some(option.get_possible_values().iter().map(|field| field.get_name().to_owned()).collect())
     }
 
+    /// Returns whether the word after this one is its value, even if it looks like an option.
+    fn takes_any_value(&self, word: &OsString) -> bool {
+        let mut options = self.command.get_arguments().filter(|option| option.is_allow_hyphen_values_set());
+        options.any(|option| {
+            option.get_long().is_some_and(|long| *word == *format!("--{long}"))
+                || option.get_short().is_some_and(|short| *word == *format!("-{short}"))
+        })
+    }
+
     /// A bare `--json` may also precede a run or a repository. Their names have no comma.
     fn are_fields(&self, word: &str) -> bool {
         let Some(fields) = self.fields() else { return false };
@@ -50,6 +59,9 @@ pub fn respell(program: &Command, words: &[OsString]) -> Vec<OsString> {
     let invocation = Invocation::find(program, words);
     let mut respelled = words.to_vec();
     for (at, word) in words.iter().enumerate().skip(invocation.end).take_while(|(_, word)| *word != "--") {
+        if invocation.takes_any_value(&words[at - 1]) {
+            continue;
+        }
         let next = words.get(at + 1).and_then(|next| next.to_str());
         if let Some(fields) = word.to_str().and_then(|word| word.strip_prefix("--json=")) {
             respelled[at] = format!("--fields={fields}").into();

@@ -116,10 +116,11 @@ impl ListArgs {
     async fn to_request(&self, client: &Client, json: bool) -> Result<ListRuns, Failure> {
         let repo = self.choose_repo(client, json).await?;
         let mut workflow = self.workflow.clone();
-        if let Some(id) = workflow.as_mut().filter(|word| word.parse::<u64>().is_ok())
+        if let Some(id) = workflow.as_ref().and_then(|word| word.parse().ok())
             && let Ok(repo) = checkout_repo::name_or_default(client, repo.as_ref()).await
         {
-            *id = workflows::resolve_file(client, &repo, id).await?;
+            // A number that is no id may be the name of workflows, also in other repositories.
+            workflow = workflows::path_with_id(client, repo, id).await?.or(workflow);
         }
         Ok(ListRuns {
             repo,
