@@ -6,12 +6,12 @@ use std::sync::Arc;
 use cluster_state::RefMove;
 use domain::MoveFinding::{Filtered, Late, Skipped, Unread};
 use domain::{
-    Delivery, DeliveryId, Edition, Event, EventKind, MAX_REF_STEPS, MoveFacts, MoveFinding, NewRun, Release,
-    Reply, RunId, limits,
+    Delivery, DeliveryId, Edition, Event, EventKind, JobState, MAX_REF_STEPS, MoveFacts, MoveFinding, NewJob,
+    NewRun, Release, Reply, RunId, Timestamp, limits,
 };
 use state_machine::{CancelDelivery, Command, ExpandDelivery, MoveRefs, RaiseRelease, SwitchEdition};
 
-use crate::support::{Cluster, MAIN, NODE, REPO, accept, expanded, node_facts, push_to_main};
+use crate::support::{Cluster, MAIN, NODE, REPO, accept, expanded, node_facts, push_to_main, run};
 
 const PULL: &str = "refs/pull/7/head";
 
@@ -360,4 +360,60 @@ fn filters_see_a_push_that_is_cancelled_after_the_upgrade() {
     upgrade(&mut cluster);
     cluster.done(CancelDelivery { delivery: cancelled, sender: "ada".to_owned() });
     assert_eq!(cluster.state.filter_base(&delivery(&cluster, next)), Some("a"));
+}
+
+/// Sends the webhook of the move from `a` to `b` with an id of the present time, as a node makes it.
+fn send_now(cluster: &mut Cluster) -> Option<DeliveryId> {
+    let id = DeliveryId::from_parts(Timestamp(cluster.now), cluster.index.into());
+    cluster.reply(accept(id.0, &format!("gitea:{id}"), 1, push("a", "b")));
+    cluster.state.pending_deliveries.contains(&id).then_some(id)
+}
+
+fn upgrade_to_sixth_release(cluster: &mut Cluster) {
+    cluster.register(node_facts(NODE.0, "0.6.0"));
+    cluster.done(RaiseRelease { to: Release::SIXTH });
+}
+
+/// Two steps of this size pass a day. One larger step would count as a jump of the clock.
+fn pass_fourteen_hours(cluster: &mut Cluster) {
+    cluster.now += 14 * 3_600_000;
+    record(cluster, Vec::new());
+}
+
+#[test]
+fn body_counts_for_a_day_before_the_new_edition() {
+    for (edition, has_agreed, is_built_again) in
+        [(Edition::V0_4, true, true), (Edition::V0_4, false, false), (Edition::V0_5, true, false)]
+    {
+        let cluster = &mut cluster_in(edition);
+        if has_agreed {
+            upgrade_to_sixth_release(cluster);
+        }
+        let first = send_now(cluster).expect("it is new");
+        expand(cluster, first, Filtered);
+
+        pass_fourteen_hours(cluster);
+        assert_eq!(send_now(cluster), None);
+
+        pass_fourteen_hours(cluster);
+        let again = send_now(cluster);
+        assert_eq!(again.is_some(), is_built_again, "{edition}, {has_agreed}");
+        assert_eq!(send_now(cluster), None);
+        if let Some(again) = again {
+            assert_eq!(cluster.state.possibly_newer_steps(&delivery(cluster, again)), Some(Vec::new()));
+            expand_into(cluster, again, Filtered, vec![run(1, vec![NewJob::named("test")])]);
+            assert_eq!(cluster.states(1), [JobState::Queued]);
+        }
+    }
+}
+
+#[test]
+fn polled_push_is_not_built_again_by_two_copies_of_its_webhook() {
+    let cluster = &mut cluster_in(Edition::V0_4);
+    upgrade_to_sixth_release(cluster);
+    let found = poll(cluster, &[(MAIN, "b")])[0];
+    expand(cluster, found, Filtered);
+
+    pass_fourteen_hours(cluster);
+    assert_eq!([send_now(cluster), send_now(cluster)], [None; 2]);
 }

@@ -282,7 +282,7 @@ fn is_repeated_pull_request(state: &ClusterState, repo: RepoId, delivery: &Deliv
         return false;
     };
     let source = MoveSource::from_digest(&digest_in(repo, delivery));
-    match state.classify_move(repo, event, source) {
+    match state.classify_move(repo, event, source, state.now.max(now())) {
         MoveNews::Repeat { step, delivery } => {
             let is_old = |first: &domain::Delivery| {
                 now().millis_since(first.accepted_at) > domain::limits::KEY_WINDOW_MILLIS

@@ -4,10 +4,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use domain::limits::KEY_WINDOW_MILLIS;
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, Delivery, Event, EventKind, MAX_TAGS_AT_ONCE, MoveNews, MoveOrder, MoveSource, NewDefault,
-    RefClass, RefHistory, RefStep, RepoId,
+    Capability, Delivery, DeliveryId, Event, EventKind, MAX_TAGS_AT_ONCE, MoveNews, MoveOrder, MoveSource,
+    NewDefault, RefClass, RefHistory, RefStep, RepoId, Timestamp,
 };
 
 use crate::ownership::owned_records;
@@ -153,13 +154,19 @@ impl ClusterState {
 
     /// Decides whether the report of a move is news for its ref.
     #[must_use]
-    pub fn classify_move(&self, repo: RepoId, event: &Event, source: MoveSource) -> MoveNews {
+    pub fn classify_move(&self, repo: RepoId, event: &Event, source: MoveSource, now: Timestamp) -> MoveNews {
         let Some(history) = self.ref_history(repo, &event.git_ref) else { return MoveNews::Move };
-        let ignores_body = source.webhook().is_some() && self.repo_has(repo, NewDefault::OneBuildPerPush);
+        let builds_once = self.repo_has(repo, NewDefault::OneBuildPerPush);
+        let bodies_expire = !builds_once && self.release.has(Capability::BodiesExpire);
+        // The delivery may be gone, but its id tells its time.
+        let remembers_body = |delivery: DeliveryId| {
+            !bodies_expire || !self.has_passed(delivery.timestamp().plus_millis(KEY_WINDOW_MILLIS), now)
+        };
+
         history
             .match_newest_move(event)
-            .filter(|_| ignores_body)
-            .unwrap_or_else(|| history.classify(event, source))
+            .filter(|_| builds_once && source.webhook().is_some())
+            .unwrap_or_else(|| history.classify(event, source, remembers_body))
     }
 
     /// Returns the moves that may have happened after a delivery's, but were reported or built before it. The last

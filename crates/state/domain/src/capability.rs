@@ -234,6 +234,10 @@ capabilities! {
         /// A job that has started cold can cause a warm-up of its base branch.
         WarmUps,
     }
+    SIXTH {
+        /// Before edition 0.5, a webhook's body counts as repeated for a day only.
+        BodiesExpire,
+    }
 }
 
 impl Release {

@@ -119,6 +119,14 @@ impl RepoId {
     }
 }
 
+impl DeliveryId {
+    /// Returns when the id was made, by the clock of the node that made it.
+    #[must_use]
+    pub fn timestamp(self) -> Timestamp {
+        Timestamp(ulid::Ulid(self.0).timestamp_ms())
+    }
+}
+
 impl RunId {
     /// Returns the value of `github.run_id`: the id's timestamp and the next 8 bits. It has 15 digits until
     /// the year 2093, so it is exact in JavaScript and in expressions. Returns None for an id without a

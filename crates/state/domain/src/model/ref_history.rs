@@ -206,9 +206,15 @@ impl RefHistory {
         event.before != event.commit && self.head().is_some_and(|head| **head == *event.before)
     }
 
-    /// Decides whether a report is news. Webhooks, feeds and lists all come through here.
+    /// Decides whether a report is news. Webhooks, feeds and lists all come through here. `remembers_body` says whether
+    /// the body of a delivery's webhook still counts.
     #[must_use]
-    pub fn classify(&self, event: &Event, source: MoveSource) -> MoveNews {
+    pub fn classify(
+        &self,
+        event: &Event,
+        source: MoveSource,
+        remembers_body: impl Fn(DeliveryId) -> bool,
+    ) -> MoveNews {
         let repeat = |is_same: &dyn Fn(&RefStep) -> bool| {
             let mut same = self.steps.iter().enumerate().rev().filter(|(_, one)| is_same(one));
             same.find_map(|(step, one)| Some(MoveNews::Repeat { step, delivery: one.delivery? }))
@@ -219,6 +225,8 @@ impl RefHistory {
         let is_reopened = is_back && event.ref_move.as_ref().is_some_and(|facts| facts.is_reopening);
         let lacks_its_webhook =
             |step: &RefStep| has_commit(step) && step.webhook.is_none() && step.order != MoveOrder::Late;
+        let has_body =
+            |step: &RefStep| step.webhook == source.webhook() && step.delivery.is_some_and(&remembers_body);
         let is_unannounced = |index: usize| self.steps[index].is_found && self.steps[index].webhook.is_none();
         // A ref may be created again with the body of its first creation.
         let may_be_recreated =
@@ -235,7 +243,7 @@ impl RefHistory {
             }
             // Somebody may push a branch back and forth, and some forges then send the same body again.
             MoveSource::Webhook(_) if self.is_continued_by(event) => None,
-            MoveSource::Webhook(digest) => repeat(&|step: &RefStep| step.webhook == Some(digest))
+            MoveSource::Webhook(_) => repeat(&has_body)
                 .filter(|_| !event.is_build_request() && !may_be_recreated)
                 .or_else(|| repeat(&lacks_its_webhook).filter(|_| !is_reopened)),
         };

@@ -171,7 +171,7 @@ impl AcceptDelivery {
     fn compare_with_history(&self, context: &ApplyContext<'_>, source: MoveSource) -> Option<MoveNews> {
         let event = &self.event;
         let belongs_in_history = event.moves_ref() && announces_commit(event, &self.only_path);
-        belongs_in_history.then(|| context.state.classify_move(self.repo, event, source))
+        belongs_in_history.then(|| context.state.classify_move(self.repo, event, source, context.state.now))
     }
 
     fn check_event(&self) -> Result<(), Refusal> {
