@@ -15,7 +15,7 @@ use replication::BucketListing;
 use replication::buckets::{Bucket, InvalidBucket};
 use secrets::Vault;
 use serde_json::json;
-use state_machine::RestoreOptions;
+use state_machine::{RestoreOptions, RunNumberGaps};
 
 use super::backup::{to_fields, to_json};
 use super::backup_source::{Backup, Source};
@@ -130,7 +130,10 @@ impl RestorePlan {
         survivors.add_disk(state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
         let unlisted_bucket = list_bucket(state, config).await.map(|found| survivors.in_bucket = found).err();
         let at = api::now();
-        let default_gap = RestoreOptions::default_gap(backup.contents().about.at, at);
+        let run_number_gaps = match choices.run_number_gap {
+            Some(gap) => RunNumberGaps::fixed(gap.into()),
+            None => RunNumberGaps::estimate(state, at.millis_since(backup.contents().about.at)),
+        };
         Ok(Self {
             lost: LostOutputView::new(&survivors.lost(state), usize::MAX),
             unopened: undecryptable_repos(state, vault),
@@ -141,7 +144,7 @@ impl RestorePlan {
             options: RestoreOptions {
                 at,
                 is_drill: choices.is_drill,
-                run_number_gap: choices.run_number_gap.map_or(default_gap, u64::from),
+                run_number_gaps,
                 on_disk: BTreeSet::new(),
                 in_bucket: survivors.in_bucket,
             },
@@ -210,7 +213,7 @@ impl RestorePlan {
         all["left_over"] = json!(self.machines);
         all["unsafe_jobs"] = json!(self.unsafe_jobs);
         all["unlisted_bucket"] = json!(self.unlisted_bucket.as_ref().map(ToString::to_string));
-        all["run_number_gap"] = json!(self.options.run_number_gap);
+        all["run_number_gap"] = json!(self.options.run_number_gaps.largest_of_workflows());
         all["drill"] = json!(self.options.is_drill);
         if let Some(RestoredNode { node, summary }) = restored {
             all["node"] = json!(node.to_string());
@@ -229,7 +232,7 @@ impl RestorePlan {
             all.push(("statuses not sent", summary.dropped.to_string()));
             all.push(("new cluster", summary.cluster.to_string()));
         }
-        all.push(("run numbers skipped", self.options.run_number_gap.to_string()));
+        all.push(("run numbers skipped", self.options.run_number_gaps.largest_of_workflows().to_string()));
         table::print_fields(&all)?;
         lost_output::list(&self.lost)?;
         self.unsafe_jobs.print()?;

@@ -9,7 +9,7 @@ use domain::{BackupFile, BackupFolder, ClusterId, CopyLocation, LogIndex, NodeId
 use futures::TryStreamExt as _;
 use rand::RngExt as _;
 use replication::BucketListing;
-use state_machine::RestoreOptions;
+use state_machine::{RestoreOptions, RunNumberGaps};
 use storage::blobs::DiskSpace;
 
 use crate::ledger::{Entries, Violation};
@@ -80,9 +80,9 @@ impl Year {
             disk.put(records.as_slice()).unwrap();
         }
         let at = self.cluster.now();
-        let run_number_gap = RestoreOptions::default_gap(state.now, at);
+        let run_number_gaps = RunNumberGaps::estimate(&state, at.millis_since(state.now));
         let options =
-            RestoreOptions { at, is_drill: false, run_number_gap, on_disk: disk.list().unwrap(), in_bucket };
+            RestoreOptions { at, is_drill: false, run_number_gaps, on_disk: disk.list().unwrap(), in_bucket };
         let node = self.cluster.next_node();
         let mut state = Arc::unwrap_or_clone(state);
         state_machine::prepare_restore(&mut state, index, node, &options);

@@ -1,9 +1,10 @@
-//! What waits for a person after a restore, and what a drill refuses.
+//! What waits for a person after a restore, what a drill refuses, and how many run numbers are skipped.
 
-use cluster_state::RefMove;
 use cluster_state::invariants::check_state;
+use cluster_state::{ClusterState, RefMove};
+use domain::limits::DAY_MILLIS;
 use domain::{ClusterId, Concurrency, JobState, NewJob, NewRun, Outcome, RunId, Timestamp, Triggers};
-use state_machine::{ApproveRun, MoveRefs, RestoreOptions, ReviewJob};
+use state_machine::{ApproveRun, ContinueRunNumbers, MoveRefs, RestoreOptions, ReviewJob, RunNumberGaps};
 
 use crate::support::{Cluster, NODE, REPO, accept, job, push_to_main, put_environment, run, submit};
 
@@ -143,4 +144,77 @@ fn rollback_after_a_rejected_deployment_waits_too() {
     cluster.expand(domain::DeliveryId(1), runs, None);
     cluster.done(ReviewJob::new(job(1, 0), false, "ada".to_owned()));
     assert_eq!(cluster.states(1), [JobState::Finished(Outcome::Failed), JobState::Held]);
+}
+
+const BUSY_RUNS_PER_DAY: u64 = 100;
+
+/// Has two days of runs of `busy.yml`, and one run of `quiet.yml`, which has brought a high number from another CI.
+fn backup() -> ClusterState {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(ContinueRunNumbers { repo: REPO, path: "quiet.yml".to_owned(), last: 30_000 });
+    for number in 0..=2 * BUSY_RUNS_PER_DAY {
+        let path = if number == 0 { "quiet.yml" } else { "busy.yml" }.to_owned();
+        cluster.now += DAY_MILLIS / BUSY_RUNS_PER_DAY;
+        cluster.push(vec![NewRun { path, ..run(u128::from(number) + 1, vec![NewJob::named("test")]) }]);
+    }
+    cluster.state
+}
+
+fn restored(backup: &ClusterState, age_millis: u64) -> ClusterState {
+    let run_number_gaps = RunNumberGaps::estimate(backup, age_millis);
+    let options =
+        RestoreOptions { at: backup.now.plus_millis(age_millis), run_number_gaps, ..Default::default() };
+    let mut state = backup.clone();
+    state_machine::prepare_restore(&mut state, 1, NODE, &options);
+    state
+}
+
+fn skipped(backup: &ClusterState, age_millis: u64, path: &str) -> u64 {
+    restored(backup, age_millis).next_workflow_run_number(REPO, path)
+        - backup.next_workflow_run_number(REPO, path)
+}
+
+#[test]
+fn gap_of_a_workflow_covers_its_own_runs_and_stays_small() {
+    let backup = backup();
+    let next_of_repo = |state: &ClusterState| state.repos.get(&REPO).unwrap().next_number;
+    for days in [0, 1, 4, 14] {
+        let age = days * DAY_MILLIS;
+        let [quiet, busy, new] = ["quiet.yml", "busy.yml", "new.yml"].map(|path| skipped(&backup, age, path));
+        assert!((1000..6000).contains(&quiet), "{days} days: {quiet}");
+        assert!((quiet + days * BUSY_RUNS_PER_DAY..9000).contains(&busy), "{days} days: {busy}");
+        assert_eq!([new, RunNumberGaps::estimate(&backup, age).largest_of_workflows()], [busy; 2]);
+
+        let state = restored(&backup, age);
+        assert!(next_of_repo(&state) >= next_of_repo(&backup) + busy);
+        assert!((1000..=quiet).contains(&state.ad_hoc_number));
+    }
+}
+
+#[test]
+fn later_restore_of_one_backup_passes_the_numbers_of_the_first() {
+    let backup = backup();
+    for days in [0, 1, 14] {
+        let first = days * DAY_MILLIS;
+        let second = first + DAY_MILLIS / 24;
+        let room = |path| skipped(&backup, second, path) - skipped(&backup, first, path);
+        assert!(room("quiet.yml") >= 5, "{days} days");
+        assert!(room("busy.yml") >= 5 + BUSY_RUNS_PER_DAY / 24, "{days} days");
+    }
+}
+
+#[test]
+fn gap_of_one_restore_does_not_widen_that_of_the_next() {
+    let backup = backup();
+    let next_backup = restored(&backup, 14 * DAY_MILLIS);
+    assert_eq!(skipped(&next_backup, DAY_MILLIS, "busy.yml"), skipped(&backup, DAY_MILLIS, "busy.yml"));
+}
+
+#[test]
+fn given_gap_holds_for_every_workflow() {
+    let mut state = backup();
+    let options = RestoreOptions { run_number_gaps: RunNumberGaps::fixed(7), ..Default::default() };
+    state_machine::prepare_restore(&mut state, 1, NODE, &options);
+    let next = ["quiet.yml", "busy.yml", "new.yml"].map(|path| state.next_workflow_run_number(REPO, path));
+    assert_eq!(next, [30_009, 208, 8]);
 }

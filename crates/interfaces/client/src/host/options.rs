@@ -49,8 +49,8 @@ pub struct RestoreArgs {
     /// Try the backup beside the living cluster: start no job, call no forge, pool or receiver, and only read buckets.
     #[arg(long, conflicts_with = "replace")]
     pub drill: bool,
-    /// Skip this many run numbers, which the old cluster may have given out [default: 1000 and one for each second
-    /// since the backup].
+    /// Skip this many run numbers, which the old cluster may have given out [default: an estimate for each
+    /// workflow, from its runs and the backup's age].
     #[arg(long, value_name = "COUNT")]
     pub run_number_gap: Option<u32>,
     #[command(flatten)]

@@ -4,34 +4,21 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{ClusterState, Table};
-use domain::planted_bugs::{Rule, is_lifted};
-use domain::{CopyLocation, Digest, LogIndex, NodeId, Refusal, Restore, Timestamp, shared_str, wrong_state};
+use domain::{CopyLocation, Digest, LogIndex, NodeId, Refusal, Restore, Timestamp, wrong_state};
 
+use super::RunNumberGaps;
 use super::copies::{add_copy, drop_copy};
 use crate::Command;
-
-/// Covers a burst of runs just after the backup, and a clock that is somewhat behind.
-const MIN_RUN_NUMBER_GAP: u64 = 1000;
 
 #[derive(Debug, Clone, Default)]
 pub struct RestoreOptions {
     pub at: Timestamp,
     pub is_drill: bool,
-    /// How many run numbers the old cluster may have given out since the backup.
-    pub run_number_gap: u64,
+    pub run_number_gaps: RunNumberGaps,
     /// The blobs on the first node's disk. Those that the backup names are verified.
     pub on_disk: BTreeSet<Digest>,
     /// None if the bucket was not listed.
     pub in_bucket: Option<BTreeSet<Digest>>,
-}
-
-impl RestoreOptions {
-    /// Allows for one run in each second. The gap grows with time, so that a second restore of one backup also passes
-    /// the numbers of the first.
-    #[must_use]
-    pub fn default_gap(backup_at: Timestamp, now: Timestamp) -> u64 {
-        MIN_RUN_NUMBER_GAP + now.millis_since(backup_at) / 1000
-    }
 }
 
 /// Prepares the state of the backup that ends with the entry `index`. Call [`crate::recover`] next.
@@ -47,7 +34,7 @@ pub fn prepare_restore(state: &mut ClusterState, index: LogIndex, node: NodeId, 
     let found = options.on_disk.iter().chain(options.in_bucket.iter().flatten());
     let later = Vec::from_iter(found.filter(|digest| !state.copies.contains(digest)).copied());
     state.keep_for_backups(later, index..index + 1);
-    skip_run_numbers(state, options.run_number_gap);
+    options.run_number_gaps.skip(state);
     // The old cluster may have sent newer statuses and messages since.
     state.outbox = Table::default();
     state.job_outbox = Table::default();
@@ -74,20 +61,6 @@ fn locate_copies(state: &mut ClusterState, node: NodeId, options: &RestoreOption
             None => {}
         }
     }
-}
-
-fn skip_run_numbers(state: &mut ClusterState, gap: u64) {
-    if gap == 0 || is_lifted(Rule::RunNumberGap) {
-        return;
-    }
-    // Workflows that are newer than the backup begin at the entry without a path.
-    for (id, _) in state.repos.clone().iter() {
-        let key = (*id, shared_str(""));
-        state.workflow_runs.insert(key.clone(), state.workflow_runs.get(&key).copied().unwrap_or(0));
-    }
-    state.workflow_runs.update_all(|last| *last += gap);
-    state.repos.update_all(|repo| repo.next_number += gap);
-    state.ad_hoc_number += gap;
 }
 
 /// A drill has one node, because a node looks for a drill only at its start.
