@@ -28,12 +28,12 @@ events = ["push"]
 jobs_at_once = 7
 "#;
 
-async fn settings(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> Done {
+pub async fn settings(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> Done {
     let args = Vec::from_iter(["settings"].into_iter().chain(args.split(' ')));
     troupe_with(&[&node.url("")], &node.token, &args, input.as_ref()).await
 }
 
-async fn succeed(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> String {
+pub async fn succeed(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> String {
     let done = settings(node, args, input).await;
     assert_eq!(done.code, 0, "{args}: {}", done.stderr);
     done.text()
@@ -43,7 +43,7 @@ async fn audit(node: &Alone, action: &str) -> Value {
     node.get(&format!("/v1/audit?action={action}")).await.1["items"].take()
 }
 
-async fn put_all(node: &Alone, requests: impl IntoIterator<Item = (&str, Value)>) {
+pub async fn put_all(node: &Alone, requests: impl IntoIterator<Item = (&str, Value)>) {
     for (path, body) in requests {
         let (status, answer) = node.put(&format!("/v1/{path}"), body).await;
         assert!(status.is_success(), "{path}: {answer}");
@@ -421,5 +421,32 @@ async fn change_by_somebody_else_while_a_forge_is_asked_stops_the_file() {
     assert_eq!(problem["detail"], "somebody has just changed queue.cluster; try again");
     let file = succeed(&node, "export", "").await;
     assert!(file.contains("jobs_at_once = 9") && !file.contains("[connections"), "{file}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reordered_refs_and_an_inherited_mode_need_the_flag() {
+    let node = Alone::start().await;
+    let refs = "['main', 'rel/**', '!rel/dev/**']";
+    let parts = [
+        format!("[repos.demo]\nprotected_refs = {refs}\n"),
+        format!("[repos.demo.environments.live]\nrefs = {refs}\n"),
+        format!("[repos.demo.secrets.KEY]\nrefs = {refs}\n"),
+        "[network.outsiders.demo]\nmode = 'block'\n".to_owned(),
+    ];
+    node.add_repo("demo").await;
+    put_all(&node, [("repos/demo/secrets/KEY", json!({ "value": "hush" }))]).await;
+    succeed(&node, "apply - --lift-protections", parts.concat()).await;
+
+    for part in &parts {
+        let wider = part.replace(refs, "['main', '!rel/dev/**', 'rel/**']").replace("block", "inherit");
+        let refused = settings(&node, "apply -", wider).await;
+        assert!(
+            refused.code == 4 && refused.stderr.contains("--lift-protections"),
+            "{part}{}",
+            refused.stderr
+        );
+        succeed(&node, "apply -", part.replace(refs, "['rel/**', '!rel/dev/**', 'main']")).await;
+    }
     node.stop().await;
 }

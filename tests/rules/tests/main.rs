@@ -27,6 +27,7 @@ mod order;
 mod output;
 mod pool_waste;
 mod pools;
+mod protections;
 mod queue;
 mod read_permissions;
 mod ref_histories;

@@ -294,3 +294,30 @@ fn only_a_change_that_opens_something_lifts_a_protection() {
         assert_eq!(lifted_protections(&before, &cluster.state).concat(), expected);
     }
 }
+
+#[test]
+fn forks_lose_a_protection_with_an_explicit_block_also_where_the_edition_blocks() {
+    let guard = "no longer keeps them off nodes without a guard";
+    for repos in ["o/r", "o/*", "later/*"] {
+        let mut cluster = cluster();
+        cluster.done(SwitchEdition { to: Edition::V0_5, includes_cluster: true, repos: vec![REPO] });
+        for (command, expected) in [
+            (set_mode(repos, Outsiders, Block), None),
+            (set_mode(repos, Outsiders, Inherit), Some(guard)),
+            (set_mode(repos, Outsiders, Block), None),
+            (change(repos, Outsiders, ListChange::Remove), Some(guard)),
+            (allow(repos, Outsiders, "a.internal"), Some("allows other hosts")),
+            (set_mode(repos, Outsiders, Off), Some("no longer blocks")),
+            (change(repos, Outsiders, ListChange::Remove), None),
+            (set_mode("*", Outsiders, Block), None),
+            (set_mode(repos, Outsiders, Block), None),
+            (set_mode(repos, Outsiders, Inherit), None),
+        ] {
+            let before = cluster.state.clone();
+            cluster.done(command);
+            let sentence =
+                |change| format!("the allow-list of {repos} for forks and outside events {change}");
+            assert_eq!(lifted_protections(&before, &cluster.state), Vec::from_iter(expected.map(sentence)));
+        }
+    }
+}

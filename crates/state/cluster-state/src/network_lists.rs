@@ -77,10 +77,14 @@ impl JobView {
     /// Returns the rule against private addresses. Exceptions add up, and the narrowest list with a mode decides.
     #[must_use]
     pub fn outsider_list(&self, repo: &Repo) -> StoredList {
-        let is_default = self.has_default(repo, NewDefault::OutsidersStayPublic);
-        let mut mode = if is_default { StoredMode::Block } else { StoredMode::Off };
+        self.outsider_list_over(repo.name.as_str(), self.has_default(repo, NewDefault::OutsidersStayPublic))
+    }
+
+    /// Like [`Self::outsider_list`], for a name or a prefix that need not have a repository.
+    pub(crate) fn outsider_list_over(&self, repos: &str, blocks_by_default: bool) -> StoredList {
+        let mut mode = if blocks_by_default { StoredMode::Block } else { StoredMode::Off };
         let mut hosts = BTreeSet::new();
-        let lists = self.network_lists_over(repo.name.as_str()).into_iter();
+        let lists = self.network_lists_over(repos).into_iter();
         for (_, list) in lists.filter(|(target, _)| target.jobs == ListedJobs::Outsiders) {
             hosts.extend(list.hosts.iter().cloned());
             if list.mode != StoredMode::Inherit {
@@ -93,8 +97,8 @@ impl JobView {
     /// Returns whether an administrator has made the rule against private addresses block, and not only the edition. A fork
     /// must then be unable to escape it by asking for a node without a guard.
     #[must_use]
-    pub fn requires_guard_for_outsiders(&self, repo: &Repo) -> bool {
-        let mut lists = self.network_lists_over(repo.name.as_str()).into_iter();
+    pub fn requires_guard_for_outsiders(&self, repos: &str) -> bool {
+        let mut lists = self.network_lists_over(repos).into_iter();
         let deciding = lists
             .rfind(|(target, list)| target.jobs == ListedJobs::Outsiders && list.mode != StoredMode::Inherit);
         deciding.is_some_and(|(_, list)| list.mode == StoredMode::Block)
@@ -109,7 +113,9 @@ impl JobView {
         let is_required =
             |rule: &NetworkRule| rule.list.mode == domain::ListMode::Block && !rule.allows_public();
         self.inherited_network_rules(run, job).any(is_required)
-            || self.repo_of_outsider(run).is_some_and(|repo| self.requires_guard_for_outsiders(repo))
+            || self
+                .repo_of_outsider(run)
+                .is_some_and(|repo| self.requires_guard_for_outsiders(repo.name.as_str()))
             || self.allow_lists_of_job(run, job).iter().any(|(_, list)| list.mode == StoredMode::Block)
     }
 

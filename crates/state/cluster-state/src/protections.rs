@@ -1,9 +1,12 @@
 //! Finds the protections that a change of settings lifts, by comparing the states before and after it. So no command
 //! needs to know what it lifts.
 
+use std::collections::BTreeMap;
+
+use domain::branches::may_include_more;
 use domain::{
-    Environment, ListedJobs, Repo, RepoId, RepoSettings, RootlessDocker, SecretLimits, Shadow, StoredList,
-    StoredMode, StoredSetting, WorkflowPolicy,
+    Environment, ListedJobs, NewDefault, Repo, RepoId, RepoSettings, RootlessDocker, SecretLimits, Shadow,
+    StoredList, StoredMode, StoredSetting, WorkflowPolicy, names,
 };
 
 use crate::{ClusterState, ValueScope, setting_changes};
@@ -60,7 +63,8 @@ pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<St
     }
     for (id, old) in before.repos.iter() {
         if let Some(new) = after.repos.get(id).filter(|new| new.version != old.version) {
-            add(new.name.to_string(), of_repo(old, new));
+            let default_ref = after.triggers.get(id).map_or("", |triggers| &triggers.git_ref);
+            add(new.name.to_string(), of_repo(old, new, default_ref));
         }
     }
     for (pool, old) in before.pools.iter() {
@@ -117,18 +121,38 @@ fn of_network_lists(before: &ClusterState, after: &ClusterState) -> Vec<String> 
     let mut lifted = Vec::new();
     after.network_lists.changes_since(&before.network_lists, |target, old, new| {
         let change = if target.jobs == ListedJobs::Outsiders {
-            let mut repos = after
-                .repos
-                .iter()
-                .map(|(_, repo)| repo)
-                .filter(|repo| domain::names::matches(&target.repos, repo.name.as_str()));
-            repos.find_map(|repo| of_list(&before.outsider_list(repo), Some(&after.outsider_list(repo))))
+            of_outsider_lists(before, after, &target.repos)
         } else {
             old.and_then(|old| of_list(old, new.map(|new| &**new)))
         };
         lifted.extend(change.map(|change| format!("the allow-list of {target} {change}")));
     });
     lifted
+}
+
+/// Compares what holds for the forks of the repositories that a pattern covers, also of those that are added later.
+fn of_outsider_lists(before: &ClusterState, after: &ClusterState, pattern: &str) -> Option<&'static str> {
+    let compare = |name: &str, blocks_by_default: bool| {
+        let old = before.outsider_list_over(name, blocks_by_default);
+        let new = after.outsider_list_over(name, blocks_by_default);
+        let loses_guard =
+            before.requires_guard_for_outsiders(name) && !after.requires_guard_for_outsiders(name);
+        of_list(&old, Some(&new)).or(loses_guard.then_some("no longer keeps them off nodes without a guard"))
+    };
+    // The exceptions in a file that sets up a new cluster lift nothing.
+    let has_repos = !before.repos.is_empty();
+
+    let mut defaults = BTreeMap::new();
+    let listed = after.network_lists.iter().map(|(target, _)| target.repos.as_str());
+    for name in listed.chain([pattern]) {
+        defaults.insert(name, after.cluster_has(NewDefault::OutsidersStayPublic));
+    }
+    for (_, repo) in after.repos.iter() {
+        defaults.insert(repo.name.as_str(), after.has_default(repo, NewDefault::OutsidersStayPublic));
+    }
+
+    let mut covered = defaults.into_iter().filter(|(name, _)| names::matches(pattern, name));
+    covered.find_map(|(name, blocks_by_default)| compare(name, has_repos && blocks_by_default))
 }
 
 fn of_list(old: &StoredList, new: Option<&StoredList>) -> Option<&'static str> {
@@ -153,14 +177,17 @@ fn listed<T>(list: &Vec<T>) -> Option<&Vec<T>> {
     (!list.is_empty()).then_some(list)
 }
 
-/// Compares two lists of patterns, of which those with `!` exclude.
-fn matches_more(old: &[String], new: &[String]) -> bool {
-    new.iter().any(|pattern| !pattern.starts_with('!') && !old.contains(pattern))
-        || !new.is_empty() && old.iter().any(|pattern| pattern.starts_with('!') && !new.contains(pattern))
-}
-
-fn allows_more_refs(old: &[String], new: &[String]) -> bool {
-    !old.is_empty() && (new.is_empty() || matches_more(old, new))
+/// Unlike other lists of refs, an empty one leaves the choice to the forge.
+fn trusts_more_refs(old: &Repo, new: &Repo, default_ref: &str) -> bool {
+    match (&old.trust.protected_refs[..], &new.trust.protected_refs[..]) {
+        ([], []) => false,
+        ([], _) => true,
+        (_, []) => {
+            let mut branches = new.forge_protected_branches().iter();
+            branches.any(|name| !old.protects(&format!("refs/heads/{name}"), default_ref))
+        }
+        (old, new) => may_include_more(old, new),
+    }
 }
 
 fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static str> {
@@ -178,7 +205,7 @@ fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static 
             keeps_approval && allows_more(listed(&old.reviewers), listed(&new.reviewers)),
             "gets other reviewers",
         ),
-        (allows_more_refs(&old.refs, &new.refs), "can be used by other refs"),
+        (may_include_more(&old.refs, &new.refs), "can be used by other refs"),
         (*new.wait_seconds < *old.wait_seconds, "holds its jobs for less time"),
     ])
 }
@@ -190,7 +217,7 @@ fn of_secret(old: &SecretLimits, after: &ClusterState, scope: &ValueScope, name:
     let unlimited = SecretLimits::default();
     let new = secret.limits.unwrap_or(&unlimited);
     those_that_apply([
-        (allows_more_refs(&old.refs, &new.refs), "goes to other refs"),
+        (may_include_more(&old.refs, &new.refs), "goes to other refs"),
         (allows_more(listed(&old.events), listed(&new.events)), "goes to other events"),
         (allows_more(listed(&old.workflows), listed(&new.workflows)), "goes to other workflows"),
     ])
@@ -211,7 +238,7 @@ fn of_policy(old: &WorkflowPolicy, new: Option<&WorkflowPolicy>) -> Vec<&'static
     ])
 }
 
-fn of_repo(old: &Repo, new: &Repo) -> Vec<&'static str> {
+fn of_repo(old: &Repo, new: &Repo, default_ref: &str) -> Vec<&'static str> {
     let is_for_all = |repo: &Repo| repo.rootless_docker() == RootlessDocker::All;
     those_that_apply([
         (old.approve_forks && !new.approve_forks, "runs the pull requests of forks without approval"),
@@ -221,10 +248,7 @@ fn of_repo(old: &Repo, new: &Repo) -> Vec<&'static str> {
             old.trust.separates_volumes && !new.trust.separates_volumes,
             "shares volumes between branches and protected refs",
         ),
-        (
-            matches_more(&old.trust.protected_refs, &new.trust.protected_refs),
-            "trusts other refs like its default branch",
-        ),
+        (trusts_more_refs(old, new, default_ref), "trusts other refs like its default branch"),
         (*old.trust.forbids_shells && !*new.trust.forbids_shells, "allows shells"),
         (*old.trust.forbids_trials && !*new.trust.forbids_trials, "allows trials"),
     ])

@@ -139,7 +139,9 @@ impl Queries {
     /// Returns the nodes on which the edition's rule against private addresses would not hold.
     fn unguarded_nodes(&self, repo: &Repo) -> Vec<String> {
         let state = &*self.state;
-        if state.outsider_list(repo).mode != StoredMode::Block || state.requires_guard_for_outsiders(repo) {
+        if state.outsider_list(repo).mode != StoredMode::Block
+            || state.requires_guard_for_outsiders(repo.name.as_str())
+        {
             return Vec::new();
         }
         let nodes = state.nodes.iter().filter(|(id, node)| {
