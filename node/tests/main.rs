@@ -126,6 +126,7 @@ mod web;
 mod web_admin;
 mod web_capacity;
 mod web_deployments;
+mod web_forms;
 mod web_log;
 mod web_repo;
 mod web_run;

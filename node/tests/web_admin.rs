@@ -30,7 +30,7 @@ async fn pool_is_added_changed_and_removed_and_the_audit_page_shows_how() {
     let browser = Browser::with_token(&node, &node.token).await;
     let add = "/setting?kind=pools.*";
     let change = "/setting?kind=pools.*&name=large";
-    let fields = "name=large&min=0&labels=linux,+big&slots=2&cpu_millis=2000&memory_mib=4096&disk_mib=0&devices=gpu%3D2\
+    let fields = "name=large&min=0&labels=linux%0D%0Abig&slots=2&cpu_millis=2000&memory_mib=4096&disk_mib=0&devices=gpu%3D2\
                   &cooldown_seconds=5&idle_seconds=300&start_seconds=600";
     let page = answer(&browser, add, &format!("{fields}&max=%3Cmany"), 400).await;
     assert!(

@@ -71,9 +71,12 @@ async fn secret_is_never_sent_back_and_no_form_loses_its_value_or_limits() {
     let add = "/settings/demo?form=secret";
     let change = "/settings/demo?form=secret&name=KEY";
     let page = refused(&browser, add, "name=KEY&value=hunter2&refs=main&events=psuh").await;
-    assert!(page.contains("psuh") && page.contains("value=\"main\"") && !page.contains("hunter2"), "{page}");
+    assert!(
+        page.contains("psuh") && page.contains(">main</textarea>") && !page.contains("hunter2"),
+        "{page}"
+    );
     assert!(refused(&browser, add, "name=KEY&value=").await.contains("must not be empty"));
-    browser.submit(add, "name=KEY&value=hunter2&refs=main,+release/*").await;
+    browser.submit(add, "name=KEY&value=hunter2&refs=main%0D%0Arelease/*").await;
     assert!(refused(&browser, add, "name=key&value=other").await.contains("KEY exists"));
     let page = browser.page(change).await;
     assert!(page.contains("release/*") && !page.contains("hunter2"), "{page}");

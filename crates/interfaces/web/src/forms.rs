@@ -41,6 +41,16 @@ impl<'a> Fields<'a> {
         html! { label.field { (caption(label, hint)) input name=(name) value=(self.value(name, stored)) autocomplete="off"; } }
     }
 
+    /// Renders a field with one entry on each line.
+    pub(super) fn list(self, name: &str, label: &str, hint: &str, stored: &'a str) -> Markup {
+        let value = self.value(name, stored);
+        let rows = (value.lines().count() + 1).clamp(2, 12);
+        let hint = format!("{hint} Write one on each line.");
+        html! {
+            label.field { (caption(label, &hint)) textarea name=(name) rows=(rows) autocomplete="off" spellcheck="false" { (value) } }
+        }
+    }
+
     /// Renders a field whose value is never sent back. If a typed value was refused, the field must be filled in
     /// again, because an empty one may silently keep the stored value.
     pub(super) fn secret(self, name: &str, label: &str, hint: &str) -> Markup {

@@ -116,7 +116,7 @@ fn choice(visit: &Visit, repos: &[&str]) -> Markup {
     let body = html! {
         form method="post" {
             (visit.hidden_fields())
-            input type="hidden" name="repos" value=(repos.join(","));
+            input type="hidden" name="repos" value=(repos.join("\n"));
             p.padded {
                 "Both choices copy variables, environments and run numbers. In shadow, runs send no statuses, skip "
                 "deployments, and get a token that only reads."

@@ -58,14 +58,30 @@ impl Form {
         non_empty(self.get(name).trim())
     }
 
-    /// Returns the entries of a field, which commas separate.
+    /// Returns the entries of a field, which has one on each line.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
-        self.get(name).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+        entries(self.get(name)).map(str::to_owned).collect()
+    }
+
+    /// Like [`Self::list`], but returns None if the field still shows the stored entries.
+    pub(super) fn edited_list(&self, name: &str, stored: &[String]) -> Option<Vec<String>> {
+        let typed = self.list(name);
+        (!entries(&as_text_area(&stored.join("\n"))).eq(&typed)).then_some(typed)
     }
 
     pub(super) fn is_checked(&self, name: &str) -> bool {
         !self.get(name).is_empty()
     }
+}
+
+/// Splits a list into its lines. Commas would not do, because the names of groups and labels can have them.
+pub(super) fn entries(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+/// Returns what is left of a text in a browser's text area, with LF for each line break.
+pub(super) fn as_text_area(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "\u{fffd}")
 }
 
 pub(super) fn form_value<'a>(pairs: &'a [(String, String)], name: &str) -> &'a str {

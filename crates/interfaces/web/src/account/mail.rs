@@ -43,10 +43,13 @@ pub(crate) async fn dialog(visit: &Visit, fields: Fields<'_>) -> Result<Page, Pr
 }
 
 pub(crate) async fn save(visit: &Visit, form: &Form) -> Answer {
+    let shown = visit.get(GetOwnMail {}).await?;
+    // What nobody has chosen goes on following the default.
+    let edited = |name, shown: bool| Some(form.is_checked(name)).filter(|typed| *typed != shown);
     let choices = MailChoices {
         address: Some(form.get("address").to_owned()),
-        on_failure: Some(form.is_checked("on_failure")),
-        on_approval: Some(form.is_checked("on_approval")),
+        on_failure: edited("on_failure", shown.on_failure),
+        on_approval: edited("on_approval", shown.on_approval),
     };
     match visit.post(ChooseOwnMail {}, form, &choices).await {
         Ok(_) => Ok(reply::redirect("/account")),

@@ -24,7 +24,7 @@ pub(crate) fn dialog(visit: &Visit, fields: Fields<'_>) -> Page {
         p { "The token acts in your name. It never allows more than your roles do." }
         (fields.name(true, "What it is for, such as release script."))
         (fields.choice("right", "Right", &RIGHTS, "read"))
-        (fields.text("repos", "Only for these repositories", "Such as acme/web, acme/*. Empty for all of yours.", ""))
+        (fields.list("repos", "Only for these repositories", "Such as acme/web or acme/*. Empty for all of yours.", ""))
         (fields.choice("days", "Expires after", &DAYS, "90"))
     };
     let title = "Create token".to_owned();

@@ -44,7 +44,7 @@ fn new_form(visit: &Visit, kind: Kind, fields: Fields<'_>) -> Page {
     let name = Some(visit.query("name")).filter(|name| !name.is_empty()).unwrap_or(visit.query("kind"));
     let callback = visit.api.connector.callback_url("NAME");
     let described = |names: &[&str]| {
-        let linked: serde_json::Value = names.iter().map(|name| (*name, visit.query(name))).collect();
+        let linked: serde_json::Value = names.iter().map(|name| (*name, linked_value(visit, name))).collect();
         inputs(&catalog::CONNECTION, names, &linked, fields)
     };
     let api_url = described(&["api_url"]);
@@ -86,6 +86,12 @@ fn new_form(visit: &Visit, kind: Kind, fields: Fields<'_>) -> Page {
     let title = format!("Connect {}", kind.title());
     FormPage { section: Some(Section::Admin), title, body, submit, back: CONNECTIONS.path }
         .render(visit, fields)
+}
+
+/// The command line links only to the form for GitHub, whose names have no commas, and joins them with commas.
+fn linked_value(visit: &Visit, name: &str) -> String {
+    let is_joined = visit.query("kind") == "github" && member_fields(Kind::Github).contains(&name);
+    if is_joined { visit.query(name).replace(',', "\n") } else { visit.query(name).to_owned() }
 }
 
 fn token_hint(kind: Kind) -> &'static str {
@@ -174,7 +180,16 @@ fn edit_form(visit: &Visit, stored: &ConnectionView, fields: Fields<'_>) -> Page
 
 pub(crate) async fn edit(visit: &Visit, name: &str, form: &Form) -> Answer {
     let stored = connections::find(visit, name).await?;
-    let saved = put(visit, stored.name.clone(), form, &typed_settings(stored.kind, form)).await;
+    let typed = typed_settings(stored.kind, form);
+    let edits = dto::PutConnection {
+        groups: form.edited_list("groups", &stored.groups),
+        enable_all: typed.enable_all.and(form.edited_list("enable_all", &stored.enable_all)),
+        scopes: typed.scopes.and(form.edited_list("scopes", &stored.scopes)),
+        groups_claim: typed.groups_claim.filter(|claim| claim != stored.groups_claim.trim()),
+        ..typed
+    };
+
+    let saved = put(visit, stored.name.clone(), form, &edits).await;
     saved.or_else(|problem| {
         Ok(visit.show_refusal(&edit_form(visit, &stored, Fields::refused(form, &problem)), &problem))
     })

@@ -45,7 +45,7 @@ pub(crate) fn dialog(visit: &Visit, fields: Fields<'_>) -> Page {
         p { "A service token is for a program. It belongs to no person, so it outlasts your account." }
         (fields.name(true, "What it is for, such as release bot."))
         (fields.choice("right", "Right", &RIGHTS, "read"))
-        (fields.text("repos", "Only for these repositories", "Such as acme/web, acme/*. Empty for the whole cluster.", ""))
+        (fields.list("repos", "Only for these repositories", "Such as acme/web or acme/*. Empty for the whole cluster.", ""))
         (fields.checkbox("ad_hoc", "Besides those, also for ad hoc jobs", false))
         (fields.choice("days", "Expires after", &[&DAYS[..], &[("never", "never")]].concat(), "90"))
     };

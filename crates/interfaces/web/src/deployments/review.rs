@@ -179,7 +179,7 @@ impl<'a> Review<'a> {
         html! {
             form #decision.card.padded.stack method="post" {
                 (self.repo.visit.hidden_fields())
-                input type="hidden" name="seen" value=(self.facts().join(","));
+                input type="hidden" name="seen" value=(self.facts().join("\n"));
                 @if self.decision == Decision::Approve {
                     @let refusal = self.queries.check_reviewer(self.job, true).err();
                     @if let Some(refusal) = &refusal { div { "You cannot approve it: " (refusal.detail) "." } }

@@ -88,10 +88,11 @@ fn secret(settings: &Settings, name: &str, fields: Fields<'_>) -> Result<Markup,
 fn variable(visit: &Visit, settings: &Settings, name: &str, fields: Fields<'_>) -> Result<Markup, Problem> {
     let queries = visit.queries();
     let of_repo = settings.repo_variables(&queries).get(name).copied();
-    let own = settings.variable(name).map(|one| one.value.as_str());
     let stored = match name {
         "" => "",
-        name => own.or(of_repo).ok_or_else(|| Problem::not_found("variable", &name))?,
+        name => {
+            settings.value_for_jobs(&queries, name).ok_or_else(|| Problem::not_found("variable", &name))?
+        }
     };
     Ok(html! {
         (fields.name(name.is_empty(), "Letters, digits and _, such as REGION."))

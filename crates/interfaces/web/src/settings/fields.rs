@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::forms::{Fields, caption};
 use crate::html::widgets::{fact, options};
-use crate::visit::{Form, Visit};
+use crate::visit::{Form, Visit, as_text_area, entries};
 
 /// An empty input unsets an optional list, so this word stands for a list without entries.
 const EMPTY_LIST: &str = "none";
@@ -70,7 +70,7 @@ impl SettingForm {
         let mut edits = Edits::default();
         for field in self.groups.iter().flat_map(|(_, all)| all) {
             let typed = form.get(field.name).trim();
-            if typed == input_text(field, &self.stored) {
+            if is_untouched(field, typed, &self.stored) {
                 continue;
             }
             let value = match typed {
@@ -122,8 +122,18 @@ pub(crate) fn inputs(kind: &Kind, names: &[&str], stored: &Value, fields: Fields
     html! { @for field in names.iter().filter_map(|name| kind.field(name)) { (input(field, &input_text(field, &stored), fields)) } }
 }
 
+fn is_list(field: &Field) -> bool {
+    matches!(field.shape, Shape::List | Shape::Table(_))
+}
+
 fn is_optional_list(field: &Field) -> bool {
-    field.is_optional && matches!(field.shape, Shape::List | Shape::Table(_))
+    field.is_optional && is_list(field)
+}
+
+/// A browser does not send every text back as it got it: it changes line breaks, or leaves them out.
+fn is_untouched(field: &Field, typed: &str, stored: &Values) -> bool {
+    let shown = as_text_area(&input_text(field, stored));
+    if is_list(field) { entries(typed).eq(entries(&shown)) } else { typed == shown.replace('\n', "").trim() }
 }
 
 fn input<'a>(field: &Field, stored: &'a str, fields: Fields<'a>) -> Markup {
@@ -131,7 +141,6 @@ fn input<'a>(field: &Field, stored: &'a str, fields: Fields<'a>) -> Markup {
     let value = fields.value(name, stored);
     let hint = match field.shape {
         _ if is_optional_list(field) => format!("{help} Leave it empty to unset it, or write {EMPTY_LIST}."),
-        Shape::List | Shape::Table(_) => format!("{help} Commas separate entries."),
         Shape::Secret => format!("{help} Leave it empty to keep a stored one."),
         _ => help.to_owned(),
     };
@@ -149,47 +158,53 @@ fn input<'a>(field: &Field, stored: &'a str, fields: Fields<'a>) -> Markup {
             label.field { (caption(label, if value.is_empty() { &hint } else { "Enter it again." })) textarea name=(name) autocomplete="off" spellcheck="false" required[!value.is_empty()] {} }
         },
         Shape::Secret => fields.secret(name, label, &hint),
+        Shape::List | Shape::Table(_) => fields.list(name, label, &hint, stored),
         _ => fields.text(name, label, &hint, stored),
     }
 }
 
-/// Returns what a browser sends for a field that nobody has touched.
+/// Returns what a field shows at first.
 fn input_text(field: &Field, values: &Values) -> String {
-    match values.get(field.name) {
-        None | Some(Value::Null | Value::Bool(false)) => String::new(),
-        Some(value) if is_optional_list(field) => display(value),
-        Some(value) => to_text(value),
-    }
+    field_text(field, values, "\n")
 }
 
-fn to_text(value: &Value) -> String {
+/// Returns nothing for what is unset, off or empty.
+fn field_text(field: &Field, values: &Values, separator: &str) -> String {
+    let text = match values.get(field.name) {
+        None | Some(Value::Null | Value::Bool(false)) => return String::new(),
+        Some(value) => to_text(value, separator),
+    };
+    if text.is_empty() && is_optional_list(field) { EMPTY_LIST.to_owned() } else { text }
+}
+
+fn to_text(value: &Value, separator: &str) -> String {
+    let inner = |value| to_text(value, separator);
     match value {
         Value::Null => "not set".to_owned(),
         Value::Bool(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
         Value::Number(number) => number.to_string(),
         Value::String(text) => text.clone(),
-        Value::Array(all) => Vec::from_iter(all.iter().map(to_text)).join(", "),
+        Value::Array(all) => Vec::from_iter(all.iter().map(inner)).join(separator),
         Value::Object(all) => {
-            Vec::from_iter(all.iter().map(|(name, value)| format!("{name}={}", to_text(value)))).join(", ")
+            Vec::from_iter(all.iter().map(|(name, value)| format!("{name}={}", inner(value)))).join(separator)
         }
     }
 }
 
 pub(crate) fn display(value: &Value) -> String {
-    Some(to_text(value)).filter(|text| !text.is_empty()).unwrap_or_else(|| EMPTY_LIST.to_owned())
+    Some(to_text(value, ", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| EMPTY_LIST.to_owned())
 }
 
 fn parse(name: &str, shape: Shape, text: &str) -> Result<Value, Problem> {
-    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     Ok(match shape {
         Shape::Flag => Value::Bool(!text.is_empty()),
         // The API says what it expects in place of anything else.
         Shape::Number(_) => text.parse::<u64>().map_or_else(|_| text.into(), Value::from),
         Shape::Text | Shape::Choice(_) | Shape::Secret => text.replace("\r\n", "\n").into(),
-        Shape::List => entries.collect(),
+        Shape::List => entries(text).collect(),
         Shape::Table(inner) => {
             let mut table = Values::new();
-            for entry in entries {
+            for entry in entries(text) {
                 let (key, value) =
                     entry.split_once('=').ok_or_else(|| Problem::invalid(name, "expected NAME=VALUE"))?;
                 table.insert(key.trim().to_owned(), parse(name, *inner, value.trim())?);
@@ -213,7 +228,7 @@ pub(crate) fn facts(all: &[Field], values: &Values) -> Markup {
 pub(crate) fn summary(kind: &Kind, values: &Values) -> String {
     let set = kind
         .fields()
-        .map(|field| (field.label, input_text(field, values)))
+        .map(|field| (field.label, field_text(field, values, ", ")))
         .filter(|(_, text)| !text.is_empty());
     let parts = Vec::from_iter(set.map(|(label, text)| format!("{label}: {text}")));
     if parts.is_empty() { "Nothing is set.".to_owned() } else { parts.join(" · ") }

@@ -133,6 +133,12 @@ impl Settings {
         self.variables.iter().find(|variable| variable.name == name)
     }
 
+    /// Returns a variable's value here, or in an environment that lacks it, that of the repository.
+    fn value_for_jobs<'a>(&'a self, queries: &'a Queries, name: &str) -> Option<&'a str> {
+        let own = self.variable(name).map(|one| one.value.as_str());
+        own.or_else(|| self.repo_variables(queries).get(name).copied())
+    }
+
     /// Returns a hash of the setting that a dialog changes. The form sends it back, so that a change by somebody
     /// else is noticed.
     fn version(&self, dialog: Dialog, name: &str) -> String {

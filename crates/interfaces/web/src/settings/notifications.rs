@@ -142,6 +142,12 @@ async fn put(visit: &Visit, repo: &Repository, form: &Form) -> Result<PutRuleRep
     if on.is_empty() {
         return Err(Problem::invalid("on", "choose when to send a message"));
     }
+    let stored = all.iter().find(|rule| rule.name == name);
+    if stored.is_some_and(|stored| is_untouched(stored, &on, form)) {
+        // The API would ask for a webhook's URL again.
+        return Ok(PutRuleReply { name, existed: true, secret: None });
+    }
+
     let rule = PutRule {
         branches: form.list("branches"),
         pull_requests: form.is_checked("pull_requests"),
@@ -152,6 +158,15 @@ async fn put(visit: &Visit, repo: &Repository, form: &Form) -> Result<PutRuleRep
         ..PutRule::default()
     };
     visit.post(PutNotificationRule { name, repo: Some(repo.name.to_string()) }, form, &rule).await
+}
+
+fn is_untouched(stored: &RuleView, on: &[NotifyOn], form: &Form) -> bool {
+    form.optional("url").is_none()
+        && stored.format.as_ref().is_none_or(|format| format == form.get("format"))
+        && stored.occasions() == on
+        && stored.pull_requests == form.is_checked("pull_requests")
+        && form.edited_list("branches", &stored.branches).is_none()
+        && form.edited_list("mail", &stored.mail).is_none()
 }
 
 pub(super) fn remove_dialog(visit: &Visit, repo: &Repository) -> Page {

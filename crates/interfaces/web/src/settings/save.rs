@@ -10,7 +10,7 @@ use common::duration;
 
 use super::{Dialog, Settings, exact_query};
 use crate::forms::new_name;
-use crate::visit::{Form, Visit, non_empty};
+use crate::visit::{Form, Visit, as_text_area, non_empty};
 
 /// Returns the URL of the page to show next.
 pub(super) async fn apply(
@@ -31,7 +31,7 @@ pub(super) async fn apply(
         }
         Dialog::Variable => {
             let variable = name_or_new(name, form, |name| settings.variable(name).is_some())?;
-            let body = dto::PutVariable { value: typed_value(form) };
+            let body = dto::PutVariable { value: variable_value(visit, settings, &variable, form) };
             visit.post(PutVariable { repo, variable, environment }, form, &body).await?;
         }
         Dialog::Environment => {
@@ -76,15 +76,30 @@ fn typed_value(form: &Form) -> String {
     form.get("value").replace("\r\n", "\n")
 }
 
+/// Returns the value that the form has shown unless it was edited, because a browser changes its line breaks.
+fn variable_value(visit: &Visit, settings: &Settings, name: &str, form: &Form) -> String {
+    let typed = typed_value(form);
+    let queries = visit.queries();
+    let shown = settings.value_for_jobs(&queries, name);
+    shown.filter(|shown| as_text_area(shown) == typed).map_or(typed, str::to_owned)
+}
+
 /// Returns `None` if nothing changes.
 fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<dto::PutSecret>, Problem> {
     let value = non_empty(typed_value(form).trim_end_matches('\n'));
     if value.is_none() && !(settings.has_secret(name) && form.get("needs_value").is_empty()) {
         return Err(Problem::invalid("value", "must not be empty"));
     }
-    let [refs, events, workflows] = ["refs", "events", "workflows"].map(|field| form.list(field));
+
     let stored = settings.secrets.limits.get(name).cloned().unwrap_or_default();
-    let limits = Some(SecretLimitsView { refs, events, workflows }).filter(|typed| *typed != stored);
+    let list = |field, stored: &[String]| form.edited_list(field, stored).unwrap_or_else(|| stored.to_vec());
+    let typed = SecretLimitsView {
+        refs: list("refs", &stored.refs),
+        events: list("events", &stored.events),
+        workflows: list("workflows", &stored.workflows),
+    };
+
+    let limits = (typed != stored).then_some(typed);
     Ok((value.is_some() || limits.is_some()).then_some(dto::PutSecret { value, limits }))
 }
 
@@ -97,12 +112,12 @@ fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnviro
     };
     let stored_refs = stored.map(|known| known.refs.as_slice()).unwrap_or_default();
     let stored_reviewers = stored.map(|known| known.reviewers.as_slice()).unwrap_or_default();
-    let reviewers = Some(form.list("reviewers")).filter(|typed| typed != stored_reviewers);
+    let reviewers = form.edited_list("reviewers", stored_reviewers);
     Ok(dto::PutEnvironment {
         approval: Some(form.is_checked("approval") || reviewers.as_ref().is_some_and(|new| !new.is_empty())),
         reviewers,
         prevent_self_review: Some(form.is_checked("prevent_self_review")),
-        refs: Some(form.list("refs")).filter(|typed| typed != stored_refs),
+        refs: form.edited_list("refs", stored_refs),
         wait_seconds: Some(wait_seconds)
             .filter(|typed| *typed != stored.map_or(0, |known| known.wait_seconds)),
     })

@@ -167,7 +167,7 @@ impl Story {
         let fields = [
             ("url", self.gitea.url.as_str()),
             ("token", bot_token),
-            ("groups", "acme, globex, commons"),
+            ("groups", "acme\nglobex\ncommons"),
             ("enable_all", "commons"),
         ];
         administrator.submit(&fields, "Connect").await;

@@ -13,7 +13,7 @@ impl Story {
 
     pub(super) async fn tour_maintainer_pages(&mut self, lead: &Visitor) {
         let settings = format!("/settings/{RENAMED_REPO}");
-        let environment = [("name", "production"), ("reviewers", "ada, group:acme/leads"), ("refs", "main")];
+        let environment = [("name", "production"), ("reviewers", "ada\ngroup:acme/leads"), ("refs", "main")];
         for (name, fields) in [
             ("variable", &[("name", "REGION"), ("value", "eu-west-1")][..]),
             ("environment", &environment),
