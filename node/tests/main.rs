@@ -100,6 +100,7 @@ mod scheduled_backups;
 mod search;
 mod secrets;
 mod settings;
+mod settings_export;
 mod setup_support;
 mod shadows;
 mod shells;

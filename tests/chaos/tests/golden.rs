@@ -45,6 +45,7 @@ async fn opens_and_continues(commit: &str) {
     shows_the_same(&cluster, &stored).await;
     move_runs_out_of_memory(&mut cluster).await;
     shows_the_same(&cluster, &stored).await;
+    its_settings_apply(&cluster).await;
     golden::go_on(&mut cluster, stored.at + golden::SCHEDULE_AFTER).await;
     goes_on(&cluster, &project).await;
 }
@@ -89,6 +90,24 @@ async fn shows_the_same(cluster: &Cluster, stored: &Golden) {
     }
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
     println!("{} answers are unchanged", all.len() + 2 * api.len());
+}
+
+/// Tries the exported settings on their own cluster and on a new one.
+async fn its_settings_apply(cluster: &Cluster) {
+    let try_on = async |cluster: &Cluster, settings: &Value| {
+        change(cluster, Method::POST, "/v1/settings", json!({ "settings": settings, "dry_run": true })).await;
+    };
+    let export = Client::of(&cluster.nodes[0]).found("/v1/settings?secret_names=true").await.unwrap();
+    let settings = &export["settings"];
+    try_on(cluster, settings).await;
+
+    // A repository may stay behind its cluster, also with the edition that nothing can switch to.
+    let repo =
+        json!({ "clone_url": "https://example.com/behind.git", "edition": settings["cluster"]["edition"] });
+    try_on(cluster, &json!({ "cluster": { "edition": "0.5" }, "repos": { "behind": repo } })).await;
+
+    let newer = settings.to_string().replace(r#""edition":"0.2""#, r#""edition":"0.3""#);
+    try_on(&Cluster::start(1).await, &serde_json::from_str(&newer).unwrap()).await;
 }
 
 /// Kills a node meanwhile, and deletes the index of the one that is asked most.

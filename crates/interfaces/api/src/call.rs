@@ -40,9 +40,12 @@ impl<'a, O: Operation> Call<'a, O> {
 
     /// Reads the body without parsing it, for handlers that also need the raw bytes.
     pub(crate) async fn unparsed_body(&mut self) -> Result<UnparsedBody<O::Body>, Problem> {
-        let http = &self.context.api.http;
-        let bytes = self.context.request.bytes(http.max_body_bytes, http.body_timeout()).await?;
+        let bytes = self.read_body(self.context.api.http.max_body_bytes).await?;
         Ok(UnparsedBody { bytes, parsed: PhantomData })
+    }
+
+    pub(crate) async fn read_body(&mut self, max_bytes: u64) -> Result<Vec<u8>, Problem> {
+        self.context.request.bytes(max_bytes, self.context.api.http.body_timeout()).await
     }
 }
 

@@ -23,7 +23,8 @@ pub struct Http {
     pub cert: PathBuf,
     /// PEM file with the private key of that certificate, without a passphrase.
     pub key: PathBuf,
-    /// Maximum size of a request body in bytes, 1 KiB to 64 MiB; larger ones are answered with 413.
+    /// Maximum size of a request body in bytes, 1 KiB to 64 MiB; larger ones are answered with 413. A settings
+    /// file may always have 64 MiB.
     pub max_body_bytes: u64,
     /// Maximum size of a webhook's body in bytes, 1 KiB to 64 MiB. GitHub sends up to 25 MiB and does not
     /// repeat a webhook that was refused. All bodies being read may take 256 MiB together; beyond that,

@@ -16,7 +16,7 @@ use super::problem::{Code, Problem};
 /// Limits the memory used by the bodies of all requests except webhooks, in bytes.
 const MAX_BODY_MEMORY: usize = 256 << 20;
 /// Limits the number of values and objects in a JSON body, because a parsed value needs up to 100 times the
-/// memory of its text. No data that the cluster stores comes near these limits.
+/// memory of its text. Only the settings of a whole cluster come near these limits.
 #[doc(hidden)]
 pub const MAX_VALUES: usize = 65_536;
 #[doc(hidden)]
@@ -272,14 +272,21 @@ impl Request {
 /// # Errors
 /// Fails with `Invalid` if the body has too many values or does not parse as `T`.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    check_value_count(body)?;
+    json_within(body, 1)
+}
+
+/// Like [`json`], but allows `factor` times as many values.
+pub(crate) fn json_within<T: DeserializeOwned>(body: &[u8], factor: usize) -> Result<T, Problem> {
+    check_value_count(body, factor)?;
     serde_json::from_slice(body).map_err(|error| Problem::invalid("body", error))
 }
 
 /// Rejects JSON with too many values or objects, without parsing it.
-fn check_value_count(json: &[u8]) -> Result<(), Problem> {
+pub(crate) fn check_value_count(json: &[u8], factor: usize) -> Result<(), Problem> {
+    let max_values = MAX_VALUES * factor;
+    let max_objects = MAX_OBJECTS * factor;
     // Each value takes at least a byte, so a short body cannot reach either limit.
-    if json.len() <= MAX_OBJECTS {
+    if json.len() <= max_objects {
         return Ok(());
     }
     let mut values = 0;
@@ -295,8 +302,8 @@ fn check_value_count(json: &[u8]) -> Result<(), Problem> {
             _ => {}
         }
     }
-    if objects > MAX_OBJECTS || values + objects > MAX_VALUES {
-        let limits = format!("the limits are {MAX_VALUES} values and {MAX_OBJECTS} objects");
+    if objects > max_objects || values + objects > max_values {
+        let limits = format!("the limits are {max_values} values and {max_objects} objects");
         return Err(Problem::invalid("body", format!("too many values, {limits}")));
     }
     Ok(())

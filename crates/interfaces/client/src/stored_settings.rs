@@ -44,7 +44,7 @@ pub enum Command {
         /// Allow changes that lift a protection, such as an environment's approval.
         #[arg(long)]
         lift_protections: bool,
-        /// Apply the rest if a secret, a person or the mail server is missing.
+        /// Apply the rest if a secret, a person, a provider, the mail server or a forge's repository is missing.
         #[arg(long)]
         skip_missing: bool,
     },
@@ -113,6 +113,7 @@ async fn export(client: &Client, secret_names: bool, json: bool) -> Result<(), F
     {
         output::warn(["no other cluster takes edition 0.2; `troupe edition upgrade` leaves it"]);
     }
+    output::warn(&export.warnings);
     if export.unnamed_secrets > 0 {
         let secrets = count(export.unnamed_secrets as usize, "secret");
         output::notice(&format!("left out {secrets} for jobs; --secret-names adds their names and limits"));

@@ -9,8 +9,8 @@ use toml::de::DeTable;
 
 use super::{Failure, input};
 
-/// Nodes take no larger request by default.
-const MAX_BYTES: u64 = 2 << 20;
+/// Stops an endless input. It is well above what nodes take, because a file is longer than its request.
+const MAX_BYTES: u64 = 256 << 20;
 
 pub struct TomlFile {
     text: String,
@@ -34,7 +34,7 @@ impl TomlFile {
             };
             let mut bytes = Vec::new();
             if file.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
-                return Err(io::Error::other("it is larger than 2 MiB"));
+                return Err(io::Error::other("it is larger than 256 MiB"));
             }
             input::decode_text(&bytes).map_err(|why| {
                 let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());

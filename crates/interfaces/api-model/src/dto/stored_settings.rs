@@ -11,6 +11,9 @@ pub struct SettingsExport {
     pub settings: Map<String, Value>,
     /// Number of secrets for jobs that `settings` does not name.
     pub unnamed_secrets: u64,
+    /// What else `settings` leaves out, because no cluster would take it.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// Settings that the cluster should have. What they leave out keeps its value.
@@ -29,7 +32,7 @@ pub struct WantedSettings {
     pub prune: bool,
     /// True to allow changes that lift a protection.
     pub lift_protections: bool,
-    /// True to apply the rest if a secret, a person or a mail server is missing.
+    /// True to apply the rest if a secret, a person, a provider, a mail server or a forge's repository is missing.
     pub skip_missing: bool,
     /// True to only report what would happen.
     pub dry_run: bool,

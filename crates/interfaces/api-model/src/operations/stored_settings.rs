@@ -7,12 +7,14 @@ use crate::dto::stored_settings::{RepoOptions, SettingsExport, SettingsReport, W
 
 operation! {
     /// Export the stored settings, without secrets
+    ///
+    /// Fails with `conflict` if they are too large to be applied, which is beyond 64 MiB or two million values.
     ExportSettings: GET "/v1/settings",
     access: Admin,
     tag: "cluster",
     query: { secret_names: bool = flag("True to include the names and limits of the secrets for jobs.") },
     answer: SettingsExport { 200 => "All settings at one moment." },
-    errors: [Unavailable],
+    errors: [Conflict, Unavailable],
 }
 
 operation! {

@@ -4,12 +4,17 @@ use state_machine::SetRepoOptions;
 
 use crate::call::Call;
 use crate::dto::PutRepoReply;
-use crate::dto::stored_settings::{RepoOptions, SettingsExport, SettingsReport};
+use crate::dto::stored_settings::{RepoOptions, SettingsExport, SettingsReport, WantedSettings};
 use crate::endpoint::endpoint;
-use crate::problem::{OrProblem as _, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::Queries;
-use crate::settings::{self, Topic};
+use crate::request;
+use crate::settings::{self, Entries, Topic};
 pub use api_model::operations::stored_settings::{ApplySettings, ExportSettings, PutRepoOptions};
+
+/// One request holds all settings of a cluster, so it has larger limits than others. Only administrators can send it.
+const MAX_REQUEST_BYTES: usize = 64 << 20;
+const VALUE_LIMIT_FACTOR: usize = 32;
 
 endpoint!(ExportSettings => export_settings);
 
@@ -17,17 +22,45 @@ async fn export_settings(call: &Call<'_, ExportSettings>) -> Result<SettingsExpo
     let names_secrets = call.params().secret_names.is_true()?;
     call.api.store.linearizable().await.or_problem()?;
     super::repos::wait_for_agreed_release(call).await;
-    let mut entries = call.queries().scan(Queries::stored_settings).await??;
-    let count = entries.len();
-    entries.retain(|key, _| names_secrets || key.kind().topic != Topic::Secret);
-    let unnamed_secrets = (count - entries.len()) as u64;
-    Ok(SettingsExport { settings: settings::to_document(entries), unnamed_secrets })
+    let queries = call.queries();
+
+    let mut entries = Entries::new();
+    let mut unnamed_secrets = 0;
+    let mut warnings = Vec::new();
+    for (key, stored) in queries.scan(Queries::stored_settings).await?? {
+        if !names_secrets && key.kind().topic == Topic::Secret {
+            unnamed_secrets += 1;
+            continue;
+        }
+        let exported = queries.exported_values(&key, &stored);
+        if exported.as_ref() != Some(&stored) {
+            warnings.push(format!(
+                "{key}: left out what has no effect since a repository was removed or renamed"
+            ));
+        }
+        entries.extend(exported.map(|values| (key, values)));
+    }
+
+    let wanted = WantedSettings { settings: settings::to_document(entries), ..WantedSettings::default() };
+    check_fits_request(&wanted)?;
+    Ok(SettingsExport { settings: wanted.settings, unnamed_secrets, warnings })
+}
+
+/// A file that cannot be applied would be found out only when it is needed.
+fn check_fits_request(wanted: &WantedSettings) -> Result<(), Problem> {
+    let body = serde_json::to_vec(wanted).map_err(Problem::internal)?;
+    if body.len() > MAX_REQUEST_BYTES || request::check_value_count(&body, VALUE_LIMIT_FACTOR).is_err() {
+        let why = "the settings are too large for one file; to keep or move them, take a backup";
+        return Err(Problem::new(Code::Conflict, why));
+    }
+    Ok(())
 }
 
 endpoint!(ApplySettings => apply_settings);
 
 async fn apply_settings(call: &mut Call<'_, ApplySettings>) -> Result<SettingsReport, Problem> {
-    let wanted = call.body().await?;
+    let body = call.read_body(MAX_REQUEST_BYTES as u64).await?;
+    let wanted = request::json_within(&body, VALUE_LIMIT_FACTOR)?;
     call.api.store.linearizable().await.or_problem()?;
     super::repos::wait_for_agreed_release(call).await;
     Box::pin(settings::apply(call, &wanted)).await

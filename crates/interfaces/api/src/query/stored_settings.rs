@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, protections_lifted_by_file, setting_changes};
 use domain::{LogIndex, NodeId, Reply, RepoId, Right, SettingChange, StoredSetting, Subject, Timestamp};
+use serde_json::Value;
 use state_machine::{Command, check_release};
 
 use super::Queries;
 use crate::problem::{Code, Problem};
-use crate::settings::{Entries, entries_of};
+use crate::settings::{Entries, Key, Topic, Values, catalog, entries_of};
 
 impl Queries {
     /// Returns all settings, for administrators only. Cost: O(settings).
@@ -19,6 +20,29 @@ impl Queries {
         let stored = setting_changes(&ClusterState::default(), &self.state);
         let all = defaults.into_iter().chain(stored.into_iter().filter_map(|change| change.new));
         Ok(all.flat_map(|setting| entries_of(&setting)).collect())
+    }
+
+    /// Leaves out what the removal or the rename of a repository has left without effect, and what no command would
+    /// store again. Returns None if that is the whole setting.
+    pub(crate) fn exported_values(&self, key: &Key, stored: &Values) -> Option<Values> {
+        let mut values = stored.clone();
+        if key.kind().topic == Topic::NotificationRule
+            && let Some(repos) =
+                values.get_mut("repos").and_then(Value::as_array_mut).filter(|all| !all.is_empty())
+        {
+            let names = |entry: &Value| entry.as_str()?.parse().ok();
+            repos.retain(|entry| names(entry).is_some_and(|name| self.state.repo_names.contains(&name)));
+            // An empty list would cover all repositories.
+            if repos.is_empty() {
+                return None;
+            }
+        }
+        if key.kind().pattern == catalog::QUEUE_REPO.pattern
+            && key.name().parse().is_ok_and(|repo| self.state.policy().group_of(&repo).is_some())
+        {
+            values.remove("weight");
+        }
+        Some(values)
     }
 
     /// Returns the one entry with a repository's options.

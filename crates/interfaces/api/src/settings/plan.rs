@@ -25,8 +25,8 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn new(wanted: &WantedSettings, queries: &Queries, stored: &Entries) -> Result<Self, Problem> {
         let mut plan = Self {
-            listed: spell_as_stored(parse(&wanted.settings, Content::Settings)?, queries)?,
-            secrets: spell_as_stored(parse(&wanted.secrets, Content::Secrets)?, queries)?,
+            listed: spell_as_stored(parse(&wanted.settings, Content::Settings)?, queries, stored)?,
+            secrets: spell_as_stored(parse(&wanted.secrets, Content::Secrets)?, queries, stored)?,
             replaces_secrets: wanted.replace_secrets,
             prunes: wanted.prune,
             removals: BTreeSet::new(),
@@ -52,7 +52,9 @@ impl Plan {
             plan.removals.insert(key);
         }
         for (key, values) in stored {
-            plan.find_unlisted(key, values);
+            if let Some(exported) = queries.exported_values(key, values) {
+                plan.find_unlisted(key, &exported);
+            }
         }
         Ok(plan)
     }
@@ -110,12 +112,14 @@ impl Plan {
 }
 
 /// People and environments have several spellings. Without this, `prune` would remove what the file lists.
-fn spell_as_stored(entries: Entries, queries: &Queries) -> Result<Entries, Problem> {
+fn spell_as_stored(entries: Entries, queries: &Queries, stored: &Entries) -> Result<Entries, Problem> {
     let mut respelled = Entries::new();
     let mut seen = BTreeSet::new();
     for (given, values) in entries {
         let mut key = given.clone();
-        if let Some(who) = given.name_in("roles").and_then(|who| queries.resolve_principal("who", who).ok())
+        if !stored.contains_key(&given)
+            && let Some(who) =
+                given.name_in("roles").and_then(|who| queries.resolve_principal("who", who).ok())
             && !given.name_in("roles").is_some_and(|who| has_unknown_connection(who, queries))
         {
             key.rename_in("roles", queries.principal_name(&who));

@@ -13,6 +13,9 @@ use super::groups::forget_unused_group_ids;
 use super::{ApplyCommand, ApplyContext, ApplyResult, changed_meanwhile, truncate_reason};
 use crate::Authority;
 
+/// Takes the place of a removed connection in the groups that review for an environment. No connection can have this name.
+pub const REMOVED_CONNECTION: &str = "(removed)";
+
 /// Adds a connection, or changes the one with this name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutConnection {
@@ -100,7 +103,7 @@ impl ApplyCommand for RemoveConnection {
                     if let Principal::Group { connection, .. } = reviewer
                         && connection == name
                     {
-                        *connection = "(removed)".into();
+                        *connection = REMOVED_CONNECTION.into();
                     }
                 }
             });

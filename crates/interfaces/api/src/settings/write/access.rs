@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum as _;
 use domain::{Grant, PersonId, Principal, Role};
-use state_machine::{PutConnection, PutEnvironment, PutRole};
+use state_machine::{PutConnection, PutEnvironment, PutRole, REMOVED_CONNECTION};
 
 use super::{Destination, NO_SECRET, Writer, text, to_request};
 use crate::dto::{self, RoleName};
@@ -71,7 +71,10 @@ impl Writer<'_> {
         for who in reviewers.unwrap_or_default() {
             // A stored reviewer may have been removed since.
             let same = stored.iter().find(|one| self.queries.principal_name(one) == who).cloned();
-            principals.push(same.or_else(|| self.find_principal(key, "reviewers", &who)).unwrap_or(NOBODY));
+            let found = same
+                .or_else(|| self.removed_reviewer(key, &who))
+                .or_else(|| self.find_principal(key, "reviewers", &who));
+            principals.push(found.unwrap_or(NOBODY));
         }
         let approval = approval.unwrap_or(false);
         if !approval && !principals.is_empty() {
@@ -87,6 +90,22 @@ impl Writer<'_> {
             reviewers: Some(principals).into(),
         };
         self.commit(command.into()).await
+    }
+
+    /// Reads what an export writes for a person, a token or a group that is gone. Nobody can supply that reviewer, so
+    /// it is not reported as missing.
+    fn removed_reviewer(&mut self, key: &Key, who: &str) -> Option<Principal> {
+        let removed = if let Some(name) = who.strip_prefix(&format!("group:{REMOVED_CONNECTION}:")) {
+            Principal::Group { connection: REMOVED_CONNECTION.into(), name: name.to_owned() }
+        } else if self.queries.resolve_principal("who", who).is_ok() {
+            return None;
+        } else if let Some(id) = who.strip_prefix("token:") {
+            Principal::Token(id.parse().ok()?)
+        } else {
+            Principal::Person(who.parse().ok()?)
+        };
+        self.warn(key, [format!("the reviewer {who:.100} no longer exists, and cannot approve")]);
+        Some(removed)
     }
 
     /// Reports whom the cluster does not know. In a new cluster, nobody has signed in yet.

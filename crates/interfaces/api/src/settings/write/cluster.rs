@@ -33,6 +33,12 @@ impl Writer<'_> {
     }
 
     pub(super) async fn put_pool(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
+        if let Some(provider) = text(&values, "provider")
+            && let Err(why) = self.call.api.providers.check(provider).await
+        {
+            self.report_missing(key, "provider", &why.to_string());
+            return Ok(());
+        }
         let command = pools::put_command(self.call.api, key.name().to_owned(), to_request(values)?).await?;
         self.commit(command.into()).await
     }
@@ -54,8 +60,17 @@ impl Writer<'_> {
 
     /// Stores and removes all tables of the queue with one command, because they are checked against each other.
     pub(super) async fn put_queue_policy(&mut self) -> Result<(), Problem> {
+        // A rename can leave a policy that would be refused. That must not stop the other settings.
+        let is_of_queue = |key: &&Key| key.kind().topic == Topic::Queue;
+        let mut listed = self.plan.listed.keys().filter(is_of_queue);
+        if listed.all(|key| self.is_stored(key, &self.wanted(key)))
+            && !self.plan.removals.iter().any(|key| is_of_queue(&key))
+        {
+            return Ok(());
+        }
+
         let keys = self.stored.keys().chain(self.plan.listed.keys());
-        let kept = keys.filter(|key| key.kind().topic == Topic::Queue && !self.plan.removals.contains(key));
+        let kept = keys.filter(|key| is_of_queue(key) && !self.plan.removals.contains(key));
         let mut document = to_document(kept.map(|key| (key.clone(), self.wanted(key))).collect());
         let input: QueuePolicy = serde_json::from_value(document.remove("queue").unwrap_or_default())
             .map_err(Problem::internal)?;

@@ -10,7 +10,7 @@ mod scoped_values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{LogIndex, Reply, RepoId, RepoName};
+use domain::{Edition, LogIndex, Reply, RepoId, RepoName};
 use forge_sync::Server;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -90,11 +90,26 @@ impl<'a> Writer<'a> {
 
     /// Keeps a repository's settings together. One that exists changes last, so that it has its rules before it starts runs.
     fn keys_in_order(&self) -> Vec<&'a Key> {
+        // A repository gets edition 0.2 only from its cluster, so it must be added before the cluster switches.
+        let is_old = |(key, values): &(&Key, &Values)| {
+            key.kind().topic == Topic::Repo
+                && text(values, "edition") == Some(Edition::V0_2.as_str())
+                && !self.stored.contains_key(key)
+        };
+        let old_repos =
+            BTreeSet::from_iter(self.plan.listed.iter().filter(is_old).map(|(key, _)| key.name()));
+
         let mut keys = Vec::from_iter(self.plan.listed.keys());
         keys.sort_by_cached_key(|&key| {
             let topic = key.kind().topic;
             let repo = key.name_in("repos");
-            (repo.map_or(topic, |_| Topic::Repo), repo, topic == Topic::Repo && self.stored.contains_key(key))
+            let is_among_repos = repo.is_some() || topic == Topic::Edition && !old_repos.is_empty();
+            (
+                if is_among_repos { Topic::Repo } else { topic },
+                !repo.is_some_and(|repo| old_repos.contains(repo)),
+                repo,
+                topic == Topic::Repo && self.stored.contains_key(key),
+            )
         });
         keys
     }
@@ -102,7 +117,7 @@ impl<'a> Writer<'a> {
     async fn put(&mut self, key: &Key) -> Result<(), Problem> {
         let values = self.wanted(key);
         let has_new_secrets = self.plan.replaces_secrets && self.plan.secrets.contains_key(key);
-        let is_unchanged = self.stored.get(key) == Some(&values) && !has_new_secrets;
+        let is_unchanged = self.is_stored(key, &values) && !has_new_secrets;
         if is_unchanged || key.owners().any(|owner| self.is_skipped(&owner)) {
             return Ok(());
         }
@@ -128,6 +143,12 @@ impl<'a> Writer<'a> {
         values.extend(self.plan.listed.get(key).cloned().unwrap_or_default());
         values.retain(|_, value| !value.is_null());
         values
+    }
+
+    fn is_stored(&self, key: &Key, values: &Values) -> bool {
+        self.stored.get(key).is_some_and(|stored| {
+            stored == values || self.queries.exported_values(key, stored).as_ref() == Some(values)
+        })
     }
 
     /// Returns whether a setting of an earlier topic was left out, because something is missing for it.

@@ -12,7 +12,7 @@ use state_machine::{Command, EnableRepo, SetPublic, SetShadow, SwitchRepo, Switc
 use super::{Destination, NO_SECRET, Writer, repo_name, text, to_request};
 use crate::dto::{PutRepo, PutStatuses};
 use crate::operations::{forge_repos, registration};
-use crate::problem::{OrProblem as _, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::settings::{Editor, Key, Values, catalog};
 
 impl Writer<'_> {
@@ -25,6 +25,9 @@ impl Writer<'_> {
             }
             Some(connection) => Box::pin(self.enable(key, connection, &values)).await?,
             None => self.register(key, &values).await?,
+        }
+        if self.is_skipped(key) {
+            return Ok(());
         }
         let repo = self.repo_id(key)?;
         // An edition sets options, so the listed ones follow it.
@@ -150,7 +153,14 @@ impl Writer<'_> {
         }
         let server = &self.servers[connection];
         let name = repo_name(key)?;
-        let found = server.repo(name.as_str()).await.or_problem()?;
+        let found = match server.repo(name.as_str()).await.or_problem() {
+            // A cluster keeps, and so exports, a repository that was deleted in its forge.
+            Err(problem) if problem.code == Code::NotFound && !self.stored.contains_key(key) => {
+                self.report_missing(key, "connection", &problem.detail);
+                return Ok(());
+            }
+            found => found?,
+        };
         if found.full_name != name.as_str() {
             return Err(Problem::invalid("name", format!("the forge calls it {}", found.full_name)));
         }
