@@ -1,12 +1,16 @@
 //! Finds the protections that a change of settings lifts, by comparing the states before and after it. So no command
 //! needs to know what it lifts.
 
+use std::collections::BTreeMap;
+
+use domain::branches::may_include_more;
 use domain::{
-    Environment, ListedJobs, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList, StoredMode,
-    StoredSetting, WorkflowPolicy,
+    Environment, ListedJobs, NewDefault, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList,
+    StoredMode, StoredSetting, WorkflowPolicy, names,
 };
 
-use crate::{ClusterState, ValueScope, options, setting_changes};
+use crate::options::{self, RepoChange};
+use crate::{ClusterState, ValueScope, setting_changes};
 
 /// Returns a sentence for each protection that `before` has and `after` lacks. What goes with its repository or its secret
 /// protects nothing any more, and is left out. Cost: O(repositories + their settings).
@@ -60,7 +64,7 @@ pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<St
     }
     for (id, old) in before.repos.iter() {
         if let Some(new) = after.repos.get(id).filter(|new| new.version != old.version) {
-            add(new.name.to_string(), of_repo(old, new));
+            add(new.name.to_string(), of_options(after, old, new, false));
         }
     }
     for (pool, old) in before.pools.iter() {
@@ -104,7 +108,9 @@ pub fn protections_lifted_by_file(before: &ClusterState, after: &ClusterState) -
             }
             Some((StoredSetting::Repo(old), StoredSetting::Repo(new))) => {
                 lifted.extend(
-                    of_repo_in_file(&old, &new).into_iter().map(|what| format!("{} {what}", new.repo.name)),
+                    of_repo_in_file(after, &old, &new)
+                        .into_iter()
+                        .map(|what| format!("{} {what}", new.repo.name)),
                 );
             }
             _ => {}
@@ -117,18 +123,38 @@ fn of_network_lists(before: &ClusterState, after: &ClusterState) -> Vec<String> 
     let mut lifted = Vec::new();
     after.network_lists.changes_since(&before.network_lists, |target, old, new| {
         let change = if target.jobs == ListedJobs::Outsiders {
-            let mut repos = after
-                .repos
-                .iter()
-                .map(|(_, repo)| repo)
-                .filter(|repo| domain::names::matches(&target.repos, repo.name.as_str()));
-            repos.find_map(|repo| of_list(&before.outsider_list(repo), Some(&after.outsider_list(repo))))
+            of_outsider_lists(before, after, &target.repos)
         } else {
             old.and_then(|old| of_list(old, new.map(|new| &**new)))
         };
         lifted.extend(change.map(|change| format!("the allow-list of {target} {change}")));
     });
     lifted
+}
+
+/// Compares what holds for the forks of the repositories that a pattern covers, also of those that are added later.
+fn of_outsider_lists(before: &ClusterState, after: &ClusterState, pattern: &str) -> Option<&'static str> {
+    let compare = |name: &str, blocks_by_default: bool| {
+        let old = before.outsider_list_over(name, blocks_by_default);
+        let new = after.outsider_list_over(name, blocks_by_default);
+        let loses_guard =
+            before.requires_guard_for_outsiders(name) && !after.requires_guard_for_outsiders(name);
+        of_list(&old, Some(&new)).or(loses_guard.then_some("no longer keeps them off nodes without a guard"))
+    };
+    // The exceptions in a file that sets up a new cluster lift nothing.
+    let has_repos = !before.repos.is_empty();
+
+    let mut defaults = BTreeMap::new();
+    let listed = after.network_lists.iter().map(|(target, _)| target.repos.as_str());
+    for name in listed.chain([pattern]) {
+        defaults.insert(name, after.cluster_has(NewDefault::OutsidersStayPublic));
+    }
+    for (_, repo) in after.repos.iter() {
+        defaults.insert(repo.name.as_str(), after.has_default(repo, NewDefault::OutsidersStayPublic));
+    }
+
+    let mut covered = defaults.into_iter().filter(|(name, _)| names::matches(pattern, name));
+    covered.find_map(|(name, blocks_by_default)| compare(name, has_repos && blocks_by_default))
 }
 
 fn of_list(old: &StoredList, new: Option<&StoredList>) -> Option<&'static str> {
@@ -153,14 +179,17 @@ fn listed<T>(list: &Vec<T>) -> Option<&Vec<T>> {
     (!list.is_empty()).then_some(list)
 }
 
-/// Compares two lists of patterns, of which those with `!` exclude.
-fn matches_more(old: &[String], new: &[String]) -> bool {
-    new.iter().any(|pattern| !pattern.starts_with('!') && !old.contains(pattern))
-        || !new.is_empty() && old.iter().any(|pattern| pattern.starts_with('!') && !new.contains(pattern))
-}
-
-fn allows_more_refs(old: &[String], new: &[String]) -> bool {
-    !old.is_empty() && (new.is_empty() || matches_more(old, new))
+/// Unlike other lists of refs, an empty one leaves the choice to the forge.
+pub(crate) fn trusts_more_refs(RepoChange { old, new, default_ref }: RepoChange<'_>) -> bool {
+    match (&old.trust.protected_refs[..], &new.trust.protected_refs[..]) {
+        ([], []) => false,
+        ([], _) => true,
+        (_, []) => {
+            let mut branches = new.forge_protected_branches().iter();
+            branches.any(|name| !old.protects(&format!("refs/heads/{name}"), default_ref))
+        }
+        (old, new) => may_include_more(old, new),
+    }
 }
 
 fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static str> {
@@ -178,7 +207,7 @@ fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static 
             keeps_approval && allows_more(listed(&old.reviewers), listed(&new.reviewers)),
             "gets other reviewers",
         ),
-        (allows_more_refs(&old.refs, &new.refs), "can be used by other refs"),
+        (may_include_more(&old.refs, &new.refs), "can be used by other refs"),
         (*new.wait_seconds < *old.wait_seconds, "holds its jobs for less time"),
     ])
 }
@@ -190,7 +219,7 @@ fn of_secret(old: &SecretLimits, after: &ClusterState, scope: &ValueScope, name:
     let unlimited = SecretLimits::default();
     let new = secret.limits.unwrap_or(&unlimited);
     those_that_apply([
-        (allows_more_refs(&old.refs, &new.refs), "goes to other refs"),
+        (may_include_more(&old.refs, &new.refs), "goes to other refs"),
         (allows_more(listed(&old.events), listed(&new.events)), "goes to other events"),
         (allows_more(listed(&old.workflows), listed(&new.workflows)), "goes to other workflows"),
     ])
@@ -211,25 +240,23 @@ fn of_policy(old: &WorkflowPolicy, new: Option<&WorkflowPolicy>) -> Vec<&'static
     ])
 }
 
-fn of_repo(old: &Repo, new: &Repo) -> Vec<&'static str> {
-    options::all().filter_map(|row| row.lifted(old, new, false)).collect()
+fn of_options(after: &ClusterState, old: &Repo, new: &Repo, is_only_for_files: bool) -> Vec<&'static str> {
+    let triggers = after.repo_names.get(&new.name).and_then(|id| after.triggers.get(id));
+    let change = RepoChange { old, new, default_ref: triggers.map_or("", |triggers| &triggers.git_ref) };
+    options::all().filter_map(|row| row.lifted(change, is_only_for_files)).collect()
 }
 
-pub(crate) fn trusts_more_refs(old: &Repo, new: &Repo) -> bool {
-    matches_more(&old.trust.protected_refs, &new.trust.protected_refs)
-}
-
-pub(crate) fn fetches_more(old: &Repo, new: &Repo) -> bool {
+pub(crate) fn fetches_more(RepoChange { old, new, .. }: RepoChange<'_>) -> bool {
     new.trust.submodules.is_some()
         && allows_more(old.trust.submodules.as_ref(), new.trust.submodules.as_ref())
 }
 
-pub(crate) fn shares_with_more(old: &Repo, new: &Repo) -> bool {
+pub(crate) fn shares_with_more(RepoChange { old, new, .. }: RepoChange<'_>) -> bool {
     let keeps_sharing = *old.shares_actions && *new.shares_actions && new.trust.action_users.is_some();
     keeps_sharing && allows_more(old.trust.action_users.as_ref(), new.trust.action_users.as_ref())
 }
 
-fn of_repo_in_file(old: &RepoSettings, new: &RepoSettings) -> Vec<&'static str> {
+fn of_repo_in_file(after: &ClusterState, old: &RepoSettings, new: &RepoSettings) -> Vec<&'static str> {
     let gets_secrets = |shadow: Option<Shadow>| shadow.is_none_or(|shadow| shadow.has_secrets);
     let mut lifted = those_that_apply([
         (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
@@ -238,6 +265,6 @@ fn of_repo_in_file(old: &RepoSettings, new: &RepoSettings) -> Vec<&'static str> 
         (gets_secrets(new.shadow) && !gets_secrets(old.shadow), "gives secrets to its jobs"),
     ]);
 
-    lifted.extend(options::all().filter_map(|row| row.lifted(&old.repo, &new.repo, true)));
+    lifted.extend(of_options(after, &old.repo, &new.repo, true));
     lifted
 }

@@ -235,6 +235,8 @@ capabilities! {
         WarmUps,
     }
     SIXTH {
+        /// Before edition 0.5, a webhook's body counts as repeated for a day only.
+        BodiesExpire,
         /// People get mail about their runs in every edition.
         MailInEveryEdition,
         /// A repository stores the options that have no field of their own.

@@ -8,7 +8,7 @@ mod storage;
 mod table;
 
 pub use editions::{EditionChange, change_names, changes_in_edition, in_edition};
-pub use row::{Change, Lift, Literal, NewSource, OptionType, RepoOption, Row};
+pub use row::{Change, Lift, Literal, NewSource, OptionType, RepoChange, RepoOption, Row};
 pub use storage::{encode, inherit, release_of_keys, store, write_defaults};
 pub use table::*;
 

@@ -58,8 +58,16 @@ pub enum NewSource {
 #[derive(Debug, Clone, Copy)]
 pub enum Lift {
     Becomes(Literal),
-    /// Gets the repository before the change, and after it.
-    When(fn(&Repo, &Repo) -> bool),
+    When(fn(RepoChange<'_>) -> bool),
+}
+
+/// A repository before and after a change.
+#[derive(Debug, Clone, Copy)]
+pub struct RepoChange<'a> {
+    pub old: &'a Repo,
+    pub new: &'a Repo,
+    /// Empty if the default branch is not known yet.
+    pub default_ref: &'a str,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -246,13 +254,15 @@ impl Row {
     }
 
     /// Returns the effect of a change that lifts the option's protection.
-    pub(crate) fn lifted(&self, old: &Repo, new: &Repo, is_only_for_files: bool) -> Option<&'static str> {
+    pub(crate) fn lifted(&self, change: RepoChange<'_>, is_only_for_files: bool) -> Option<&'static str> {
         let protection = self.protection.filter(|one| one.is_only_for_files == is_only_for_files)?;
+        let RepoChange { old, new, .. } = change;
+
         let is_lifted = match protection.lift {
             Lift::Becomes(value) => {
                 self.value(old) != value.value(old) && self.value(new) == value.value(new)
             }
-            Lift::When(lifts) => lifts(old, new),
+            Lift::When(lifts) => lifts(change),
         };
         is_lifted.then_some(protection.effect)
     }
