@@ -30,7 +30,7 @@ fn facts(boot: u64) -> NodeRegistration {
         http_addr: "127.0.0.1:2".to_owned(),
         labels: Labels::default(),
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 5 },
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }
 

@@ -38,7 +38,7 @@ fn facts(node: NodeId, label: &str) -> NodeRegistration {
         http_addr: "127.0.0.1:2".to_owned(),
         labels: [label].into_iter().collect(),
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }
 

@@ -41,7 +41,7 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Acto
         http_addr: "127.0.0.1:2".to_owned(),
         labels: ["linux"].into_iter().collect(),
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     ActorDependencies {
         replica: Arc::clone(copy) as _,
@@ -124,9 +124,7 @@ async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
     fs::write(dir.path().join("key"), "ab".repeat(32)).unwrap();
     let vault = secrets::Vault::read(&dir.path().join("key")).unwrap();
     parts.runner.vault = vault.clone();
-    parts.runner.facts.version = "0.2.0".to_owned();
     copy.apply(Command::RegisterNode(NodeRegistration { boot: BootId(0), ..parts.runner.facts.clone() }));
-    copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let node = root::start(parts).await.unwrap();
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -150,7 +148,6 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
         shelves.add(node, Arc::clone(&copy) as _, dir, LogStore::new(dir.join("attempts"), 0))
     };
     parts.runner.storage = add(ME, dir.path());
-    parts.runner.facts.version = "0.2.0".to_owned();
     parts.runner.facts.capacity.slots = 1;
     let other = NodeRegistration {
         node: NodeId(ME.0 + 1),
@@ -158,7 +155,6 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
         ..parts.runner.facts.clone()
     };
     copy.apply(Command::RegisterNode(other.clone()));
-    copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let domain::Blob { size, digest } = parts.runner.storage.parts().blobs.put(&b"kept"[..]).unwrap();
     let node = root::start(parts).await.unwrap();
     let job = submit(&copy, 1, &[]);

@@ -44,7 +44,7 @@ fn facts(node: NodeId, name: &str) -> NodeRegistration {
         http_addr: "127.0.0.1:2".to_owned(),
         labels: ["linux"].into_iter().collect(),
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }
 
@@ -406,8 +406,6 @@ async fn workflows_with_the_same_name_share_a_status_with_the_worst_result() {
 async fn each_job_can_have_a_status_of_its_own() {
     let forge = start_forge("github");
     let world = World::new(PATIENCE).await;
-    world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
-    world.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
     world.repo_with(
         1,
         "github",
@@ -433,8 +431,6 @@ async fn each_job_can_have_a_status_of_its_own() {
 async fn merge_queue_has_the_status_name_of_pull_requests_unless_the_repository_keeps_its_own() {
     let forge = start_forge("github");
     let world = World::new(PATIENCE).await;
-    world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
-    world.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
     for (id, shares_status_names, name) in [(1, true, "pull_request"), (2, false, "merge_group")] {
         world.repo_with(
             id,

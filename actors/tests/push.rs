@@ -275,11 +275,6 @@ async fn pushed(docker: bool) {
 }
 
 impl Node {
-    async fn raise_release(&self) {
-        self.copy.until("a registered node", |state| state.nodes.contains(&self.node)).await;
-        self.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
-    }
-
     /// Pushes a commit to the default branch, and returns the output of its first job, which must succeed.
     async fn build(&self, delivery: u128, commit: String) -> String {
         let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::new(EventKind::Push) };

@@ -75,7 +75,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
         http_addr: "127.0.0.1:2".to_owned(),
         labels: Labels::default(),
         capacity: Capacity { resources: Resources { cpu_millis: 1000, memory_mib: 1000 }, slots: 1 },
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let node = root::start(ActorDependencies {
         replica: Arc::new(store.clone()),

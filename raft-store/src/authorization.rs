@@ -30,8 +30,8 @@ impl Bearer {
         Self { secret: secret.into(), address: None.into() }
     }
 
-    /// Adds the client's address, if the cluster's agreed `release` allows it. Nodes before release 0.3
-    /// cannot read the address.
+    /// Adds the client's address, if the cluster's agreed `release` allows it. The address enters the log,
+    /// and the members may still go back to a release that cannot read it.
     #[must_use]
     pub fn with_address(self, address: Option<IpAddr>, release: Release) -> Self {
         let address = address.filter(|_| release.has(Capability::AuditLog));
@@ -128,10 +128,10 @@ impl CommandOrigin {
 
                 let sender = match state_machine::authorise(state, &requester, &command) {
                     Ok(Some(token)) if state.forwards_tokens() => Ok(Some(Sender { token, address })),
-                    // Either no token is needed, or older nodes remain that cannot decode an entry with a
-                    // token id.
+                    // Either no token is needed, or the members may still go back to a release that cannot
+                    // decode an entry with a token id.
                     Ok(_) => Ok(None),
-                    // Nodes of release 0.1 forward commands without a token.
+                    // While the cluster is at release 0.1, nodes of 0.4 and 0.5 forward no tokens.
                     Err(Denial::NoToken(_) | Denial::NoJoinToken)
                         if member.is_some() && !state.forwards_tokens() =>
                     {

@@ -126,9 +126,7 @@ impl Client {
     /// After [`ProposeError::Unknown`], the command may have been committed. After any other error, it was
     /// not.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
-        // The release only selects the size limit of a command. A client has no state from which to read the
-        // cluster's release, so it uses the first one.
-        self.proposals.propose(Some(self.bearer.clone()), command, domain::Release::FIRST).await
+        self.proposals.propose(Some(self.bearer.clone()), command).await
     }
 
     /// Watches the leader that the nodes report. If they disagree, the report with the highest term wins.

@@ -38,8 +38,6 @@ const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
 const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The slowest expected network speed. Used to scale an append's timeout with its size.
 const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
-/// From this version of the protocol on, a greeting names the sender's process.
-const FIRST_VERSION_WITH_BOOT: u16 = 2;
 
 /// Opens Raft links and introduces this node to the peer with its node id and cluster id.
 #[derive(Debug, Clone)]
@@ -98,8 +96,7 @@ impl Connector {
 
     /// Sends the greeting on a new link, and returns the answer, which may be a refusal.
     pub(crate) async fn greet(&self, link: &mut Channel, target: Option<u64>) -> io::Result<Welcome> {
-        let boot = self.boot.filter(|_| link.version >= FIRST_VERSION_WITH_BOOT).into();
-        let hello = Hello { cluster: self.cluster(), from: self.from, target, boot };
+        let hello = Hello { cluster: self.cluster(), from: self.from, target, boot: self.boot.into() };
 
         let greet = async {
             wire::send(&mut link.stream, &hello).await?;

@@ -88,15 +88,14 @@ impl Proposals {
     }
 
     /// Queues a command and waits for its result. `bearer` is the user's token, or None for the node's own
-    /// commands. `release` is the cluster's agreed release, which determines the size limit.
+    /// commands.
     pub(crate) async fn propose(
         &self,
         bearer: Option<Bearer>,
         command: Command,
-        release: domain::Release,
     ) -> Result<Committed, ProposeError> {
         let size = codec::size_of(&command);
-        let limit = size_limit(&command, release);
+        let limit = size_limit(&command);
         if size > limit as u64 {
             return Err(ProposeError::TooLarge { size: size as usize, limit });
         }
@@ -124,10 +123,10 @@ impl Proposals {
 }
 
 /// Returns the largest encoded size that this kind of command may have, in bytes.
-fn size_limit(command: &Command, release: domain::Release) -> usize {
+fn size_limit(command: &Command) -> usize {
     match command {
         Command::ExpandDelivery(_) | Command::DecideJob(_) | Command::AcceptTrial(_) => {
-            2 * limits::spec_bytes(release)
+            2 * limits::MAX_SPEC_BYTES
         }
         Command::ArchiveRuns(_) | Command::RestoreRuns(_) => limits::MAX_HISTORY_COMMAND_BYTES,
         _ => limits::MAX_COMMAND_BYTES,
@@ -422,16 +421,7 @@ impl BatchSender {
             _ => Connection::new(self.connector.clone(), leader, address),
         };
 
-        // Nodes of release 0.1 accept only commands without a token. A guest, which is a client outside the
-        // cluster, has no state that tells it the release, and always sends its token.
-        let sends_tokens = self.connector.guest || self.connector.view.current().state.forwards_tokens();
-        let request = if sends_tokens {
-            Request::ProposeFor(groups)
-        } else {
-            Request::Propose(groups.into_iter().flat_map(|(_, commands)| commands).collect())
-        };
-
-        match connection.call(&request, self.forward_timeout).await {
+        match connection.call(&Request::ProposeFor(groups), self.forward_timeout).await {
             Ok(Response::ProposalResult(answers)) if answers.len() == count => {
                 self.connection = Some(LeaderConnection { leader, connection });
                 answers

@@ -43,6 +43,17 @@ pub trait Replica: Send + Sync + 'static {
 
 pub type SharedReplica = Arc<dyn Replica>;
 
+/// Waits until the cluster has agreed on a release in which this build works. The agreed release never falls.
+/// If the replica is shut down before that, this never returns.
+pub async fn until_release_is_supported(replica: &dyn Replica) {
+    let mut applied = replica.applied();
+    while !replica.state().release.is_supported() {
+        if applied.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
 impl Replica for Store {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Reply, ProposeError>> {
         Box::pin(async move { Ok(Store::propose(self, command).await?.reply) })

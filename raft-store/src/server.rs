@@ -117,8 +117,7 @@ impl Server {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
         }
 
-        // A boot id tells a node's processes apart. A caller that has sent no boot id may run a release that
-        // cannot decode one, so it gets none back.
+        // A boot id tells a node's processes apart. A caller that has sent none is not a node, and needs none.
         let own_boot = self.members.connector.boot.filter(|_| hello.boot.is_some());
         let process = own_boot.map(|boot| (self.me.node, boot)).into();
         wire::send(&mut link.stream, &Welcome { refused, process }).await?;

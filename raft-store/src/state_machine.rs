@@ -155,7 +155,7 @@ impl StateMachine {
 
         if let Some(mut current) = current {
             machine.restore(&*current.content()?);
-            machine.check_release()?;
+            check_release(&machine.state)?;
         }
         Ok(machine)
     }
@@ -188,22 +188,6 @@ impl StateMachine {
         self.publish(|ring| *ring = ChangeRing::after_snapshot(self.index()));
     }
 
-    /// Fails if this build is older than the release that the members have agreed to use, because it would
-    /// apply entries differently from the other nodes.
-    fn check_release(&self) -> io::Result<()> {
-        let agreed = self.state.release;
-        let own = Release::current();
-        if agreed <= own {
-            return Ok(());
-        }
-
-        let why = format!(
-            "this cluster uses release {agreed}, but this is release {own}; start release {agreed} or a \
-             later one"
-        );
-        Err(io::Error::other(why))
-    }
-
     /// Applies one command to the state, and returns its reply. Adds its effects to `effects`.
     fn apply_command(
         &mut self,
@@ -220,7 +204,7 @@ impl StateMachine {
         let release_before = self.state.release;
         let (reply, new_effects) = self.state.apply_with_changes(index, entry, &mut self.changes);
         if self.state.release != release_before {
-            self.check_release()?;
+            check_release(&self.state)?;
         }
         debug_assert_eq!(
             before.map_or(Ok(()), |before| check_invariants(index, &before, &self.state)),
@@ -239,6 +223,21 @@ impl StateMachine {
         let state = Arc::new(ClusterState::clone(&self.state));
         self.view.publish(AppliedState { index: self.index(), state }, update_changes);
     }
+}
+
+/// Fails if this build is older than the release that the members have agreed to use, because it would apply
+/// entries differently from the other nodes.
+fn check_release(state: &ClusterState) -> io::Result<()> {
+    let agreed = state.release;
+    let own = Release::current();
+    if agreed <= own {
+        return Ok(());
+    }
+
+    let why = format!(
+        "this cluster uses release {agreed}, but this is release {own}; start release {agreed} or a later one"
+    );
+    Err(io::Error::other(why))
 }
 
 /// How many jobs a debug build checks for each entry, on average.
@@ -342,6 +341,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let why = format!("received a snapshot of {found:?}, but {announced:?} was announced");
                 return Err(io::Error::other(why));
             }
+
+            // A later release writes a snapshot that this one can read, as long as it uses no later field.
+            check_release(&content.state)?;
 
             snapshots.adopt(&received)?;
             Ok(content)

@@ -97,8 +97,7 @@ impl Store {
         state_machine::check_release(&self.state(), &command)
             .map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
 
-        let release = self.state().release;
-        self.inner.proposals.propose(bearer, command, release).await
+        self.inner.proposals.propose(bearer, command).await
     }
 
     /// Returns this node's current state, without copying it. It may lag slightly behind the leader's.

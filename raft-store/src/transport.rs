@@ -25,8 +25,6 @@ pub struct Channel {
     pub peer: String,
     /// The peer's address, for log and error messages only.
     pub remote: String,
-    /// The version of the protocol that both sides speak.
-    pub version: u16,
 }
 
 /// Opens channels to other nodes.
@@ -71,6 +69,6 @@ impl From<Link> for Channel {
     fn from(link: Link) -> Self {
         let peer = link.peer.to_string();
         let remote = link.remote.to_string();
-        Self { stream: Box::new(link.stream), peer, remote, version: link.version }
+        Self { stream: Box::new(link.stream), peer, remote }
     }
 }

@@ -42,8 +42,7 @@ pub struct Hello {
     /// The id of the node that a member wants to reach. None means the caller is a guest, which may only
     /// query the cluster's status and propose commands with a token.
     pub target: Option<u64>,
-    /// The random id of the sender's process, which is new at each start. Sent from version 2 of the protocol
-    /// on.
+    /// The random id of the sender's process, which is new at each start. None if the sender is not a node.
     pub boot: SinceFormat<4, Option<BootId>>,
 }
 
@@ -70,7 +69,8 @@ pub enum Request {
         meta: SnapshotMetaOf<TypeConfig>,
         bytes: u64,
     },
-    /// Forwards commands to the leader without user tokens. Used while the cluster is at release 0.1.
+    /// Forwards commands to the leader without user tokens. Only nodes of 0.4 and 0.5 send it, while
+    /// their state is at release 0.1.
     Propose(Vec<Arc<Command>>),
     /// Asks for the index that a linearizable read must wait for.
     ReadIndex,
@@ -85,7 +85,7 @@ pub enum Request {
     ProposeFor(Vec<CommandGroup>),
     /// A membership request with the token of the user who made it.
     MembersFor(Bearer, MembersRequest),
-    /// Asks what the node's clocks show. Releases before 0.4 close the link.
+    /// Asks what the node's clocks show.
     Clocks,
 }
 

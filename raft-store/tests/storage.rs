@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, Timestamp, TokenId};
+use cluster_state::ClusterState;
+use domain::{ClusterId, Release, Timestamp, TokenId};
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::errors::ErrorSource;
@@ -14,6 +15,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt as _;
 use openraft::{EntryPayload, LogId, RaftLogReader, RaftSnapshotBuilder, StorageError};
 use raft_store::disk::{LocalDisk, SharedDisk};
+use raft_store::internals::snapshots::SnapshotDir;
 use raft_store::{LogSizes, LogStore, Proposal, StateMachine, TypeConfig};
 use state_machine::{Command, Entry};
 
@@ -243,6 +245,24 @@ async fn a_snapshot_brings_the_state_back_and_to_another_node() -> Result {
     other.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
     apply(&mut other, entries(21..=30)).await?;
     assert_eq!(other.view().current().state.hash(), view.current().state.hash());
+    Ok(())
+}
+
+#[tokio::test]
+async fn snapshot_of_a_later_release_is_not_installed() -> Result {
+    let dir = tempfile::tempdir()?;
+    let own = Release::current();
+    let later = Release { minor: own.minor + 1, ..own };
+    let meta =
+        SnapshotMetaOf::<TypeConfig> { last_log_id: Some(LogId::new_term_index(1, 9)), ..Default::default() };
+    let state = ClusterState { release: later, ..ClusterState::default() };
+    let received = SnapshotDir::open(disk(), &dir.path().join("leader"))?.write(&meta, &state)?;
+
+    let mut machine = StateMachine::open(disk(), &dir.path().join("follower"))?;
+    let error = machine.install_snapshot(&meta, received).await.err().ok_or("it was installed")?;
+    assert!(error.to_string().starts_with(&format!("this cluster uses release {later}")), "{error}");
+    assert!(machine.get_current_snapshot().await?.is_none());
+    assert_eq!(machine.view().current().index, 0);
     Ok(())
 }
 

@@ -25,7 +25,7 @@ use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::queue::granted_leases::Leases;
 use crate::queue::scheduler::Scheduler;
 use crate::queue::{HeartbeatReceiver, decider, dispatcher, expansions, leases, timer};
-use crate::replica::{Leadership, SharedReplica};
+use crate::replica::{Leadership, SharedReplica, until_release_is_supported};
 use crate::supervisor::{self, Child, Failure, Policy, Supervisor};
 use crate::upkeep::{pools, resealing, retention, statements};
 
@@ -252,7 +252,7 @@ async fn confirm(replica: &SharedReplica, interval: Duration) -> Instant {
 
 /// Lists the leader's children in the order in which they start. Their names appear in metrics.
 fn children(leader: &LeaderContext) -> Vec<Child> {
-    let leases = task(leader, "leases", leases::run);
+    let leases = upgrade_task(leader, "leases", leases::run);
     // A *drill* restores a backup in order to test it, while the real cluster lives on. Such a cluster must
     // show its backup unchanged, and every child but `leases` starts, sends or deletes something.
     if leader.replica.state().is_drill() {
@@ -279,12 +279,34 @@ fn children(leader: &LeaderContext) -> Vec<Child> {
         task(leader, "retention", retention::run),
         task(leader, "resealing", resealing::run),
         task(leader, "statements", statements::run),
-        task(leader, "pools", pools::run),
+        upgrade_task(leader, "pools", pools::run),
     ]
 }
 
-/// Builds a child that calls `run` on each of its starts.
+/// Builds a child that calls `run` on each of its starts, once the cluster has a supported release.
 fn task<F>(
+    leader: &LeaderContext,
+    name: &'static str,
+    run: fn(LeaderContext, CancellationToken) -> F,
+) -> Child
+where
+    F: Future<Output = Result<(), ActorProcessingErr>> + Send + 'static,
+{
+    let leader = leader.clone();
+    Child::task(name, move |stop| {
+        let leader = leader.clone();
+        Box::pin(async move {
+            match stop.run_until_cancelled(until_release_is_supported(&*leader.replica)).await {
+                Some(()) => run(leader, stop).await,
+                None => Ok(()),
+            }
+        })
+    })
+}
+
+/// Like [`task`], but does not wait for the release. The agreement needs these children, because they let go of
+/// nodes that are gone.
+fn upgrade_task<F>(
     leader: &LeaderContext,
     name: &'static str,
     run: fn(LeaderContext, CancellationToken) -> F,

@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{
-    Capability, Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Release, Reply, Timestamp,
-};
+use domain::{Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Reply, Timestamp};
 use expansion::delivery::retry_delay;
 use faults::Point;
 use ractor::ActorProcessingErr;
@@ -155,7 +153,7 @@ pub fn plan_actions(
 
         // Assign the line's next delivery.
         if !is_blocked
-            && let Some(next) = next_delivery(&line, now, state.release)
+            && let Some(next) = next_delivery(&line, now)
             && let Some(node) = next.choose_node(nodes)
         {
             let assign = AssignExpansion { delivery: next.id, node };
@@ -195,23 +193,13 @@ fn lines(state: &ClusterState) -> Vec<Vec<PendingDelivery<'_>>> {
 }
 
 /// Picks the delivery of a line that is to be expanded next.
-fn next_delivery<'a>(
-    line: &[PendingDelivery<'a>],
-    now: Timestamp,
-    release: Release,
-) -> Option<PendingDelivery<'a>> {
+fn next_delivery<'a>(line: &[PendingDelivery<'a>], now: Timestamp) -> Option<PendingDelivery<'a>> {
     let is_due = |pending: &PendingDelivery<'_>| pending.due_at().is_some_and(|due_at| due_at <= now);
 
     // The candidate is the first new delivery that is due, or else the first retry that is due.
     let first_new = line.iter().position(|pending| is_due(pending) && pending.delivery.tries == 0);
     let index = first_new.or_else(|| line.iter().position(is_due))?;
     let candidate = line[index];
-
-    // The rest of this function may pick a delivery whose retry is not due yet. Nodes of the first release
-    // refuse that, so their clusters go without it.
-    if !release.has(Capability::DeliveryOrder) {
-        return Some(candidate);
-    }
 
     // Each older delivery gets one more try before the candidate overtakes it. Only a try that has ended
     // since the candidate became due counts.

@@ -23,6 +23,7 @@ use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
     age_seconds, record_job_counts, seconds_between,
 };
+use crate::replica::until_release_is_supported;
 
 /// After a plan that changed nothing, the scheduler pauses this many times as long as the planning took, so
 /// that unplaceable jobs cost the leader little time. The pause lasts from one to [`MAX_PAUSE_DEBOUNCES`]
@@ -125,6 +126,8 @@ impl State {
         let covered = self.covered;
 
         self.tasks.spawn(async move {
+            until_release_is_supported(&*leader.replica).await;
+
             let mut applied = leader.replica.applied();
             tokio::select! {
                 never = faults::poll_faults_at(Point::Scheduler) => match never {},

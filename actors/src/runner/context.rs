@@ -14,8 +14,7 @@ use cluster_state::ClusterState;
 use common::tasks::TaskBoard;
 use domain::limits::MAX_NODE_PROPERTIES;
 use domain::{
-    AttemptId, Capability, Fence, JobId, JobState, NETWORK_GUARD_ATTRIBUTE, NodeId, NodeProperties, Outcome,
-    Timestamp,
+    AttemptId, Fence, JobId, JobState, NETWORK_GUARD_ATTRIBUTE, NodeId, NodeProperties, Outcome, Timestamp,
 };
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorProcessingErr;
@@ -28,7 +27,7 @@ use super::margin::Margin;
 use super::messages::{RunnerMessage, SupervisorMessage};
 use super::options::Options;
 use crate::mailbox::{Address, AddressSlot};
-use crate::replica::SharedReplica;
+use crate::replica::{SharedReplica, until_release_is_supported};
 
 /// When the local clock is used to tell that a drain deadline is over, the node waits this much longer. The
 /// node that timestamps its reports may have a slower clock.
@@ -146,21 +145,10 @@ impl RunnerContext {
         state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_past_drain_deadline(now))
     }
 
-    /// Waits until this process is registered, and the cluster's release understands the announcements of a
-    /// node's properties and contents.
+    /// Waits until this process is registered, and the cluster has a supported release.
     pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
-
-        let mut applied = self.replica.applied();
-        let is_understood = || self.replica.state().release.has(Capability::Placement);
-        if !self.may_offer_slots() && !is_understood() {
-            tracing::info!(
-                "taking no jobs until the cluster has this node's traits; a member of release 0.1 would prevent that"
-            );
-        }
-        while !is_understood() {
-            applied.changed().await?;
-        }
+        until_release_is_supported(&*self.replica).await;
         Ok(())
     }
 
@@ -168,12 +156,7 @@ impl RunnerContext {
     /// then the cluster cannot sign, so the artifacts of a job that ended meanwhile would never be signed.
     pub(super) async fn wait_for_first_key(&self) {
         let mut applied = self.replica.applied();
-        let is_pending = || {
-            let state = self.replica.state();
-            state.release.has(Capability::KeyAnnouncements)
-                && !state.can_sign()
-                && !self.options.vault.key_ids().is_empty()
-        };
+        let is_pending = || !self.replica.state().can_sign() && !self.options.vault.key_ids().is_empty();
 
         while is_pending() && applied.changed().await.is_ok() {}
     }
@@ -204,17 +187,11 @@ impl RunnerContext {
         properties
     }
 
-    /// Returns whether the replicated state has this node's current properties, which the planner needs to
-    /// place jobs here correctly.
+    /// Returns whether the cluster has a supported release and this node's current properties, which the planner
+    /// needs to place jobs here correctly.
     pub(super) fn may_offer_slots(&self) -> bool {
         let state = self.replica.state();
-        let properties = &self.properties();
-
-        // While the cluster is at release 0.1, jobs cannot require node properties, so only taints matter.
-        if !state.release.has(Capability::Placement) {
-            return properties.taints.is_empty();
-        }
-        state.node_properties(self.options.facts.node) == properties
+        state.release.is_supported() && state.node_properties(self.options.facts.node) == &self.properties()
     }
 
     /// Returns why a job that is placed here must not start. None for a job that has already started.

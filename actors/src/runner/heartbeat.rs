@@ -106,6 +106,7 @@ async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) 
     // The list of attempts is not needed here. Asking for it only shows whether the executor works.
     if let Err(error) = context.work.survivors().await {
         record_failure(&format!("the executor does not answer: {error}"));
+        register_for_agreement(context).await;
         return false;
     }
     if !context.margin.leaves_half_of_lease(context.options.first_lease, Instant::now()) {
@@ -132,6 +133,19 @@ async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) 
             false
         }
     }
+}
+
+/// Tells the cluster this node's release although it cannot run jobs, because no node works before the agreement.
+/// The node sends no heartbeats, so it gets no work.
+async fn register_for_agreement(context: &RunnerContext) {
+    let state = context.replica.state();
+    let facts = &context.options.facts;
+    if state.release.is_supported() || state.is_registered(facts.node, facts.boot) {
+        return;
+    }
+
+    let registered = context.replica.propose(Command::RegisterNode(facts.clone())).await;
+    tracing::debug!(?registered, "tried to register for the agreement on the release");
 }
 
 fn complete_registration(context: &RunnerContext, sent: Instant) {

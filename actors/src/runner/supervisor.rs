@@ -27,6 +27,7 @@ use super::handle::Runners;
 use super::messages::{Leftovers, StoredResult, SupervisorMessage};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
+use crate::replica::until_release_is_supported;
 
 /// Limits a node's unfinished cleanups, for each of its slots. Below the limit, a stopped attempt gives up
 /// its slot before its cleanup. At the limit it keeps the slot, so that a node whose container engine hangs
@@ -206,6 +207,9 @@ async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProce
     // Adopt attempts that already have a slot first. They must keep that slot, because their network belongs
     // to it.
     survivors.sort_by_key(|survivor| survivor.slot.is_none());
+
+    // The supervisor takes no requests before this message, so nothing runs, reports or expands meanwhile.
+    until_release_is_supported(&*context.replica).await;
     Ok(SupervisorMessage::Recovered(Leftovers { results, survivors }))
 }
 

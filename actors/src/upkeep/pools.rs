@@ -133,8 +133,11 @@ impl Pools {
 
         let removals = self.scaler.shrink(&state, &demand, now);
         join_all(removals.into_iter().map(|command| commit_removal(&self.leader, command))).await;
-        for growth in demand.growth(&state, now) {
-            self.grow(growth).await;
+        // Before the agreement on a supported release, no job could run on a new machine.
+        if state.release.is_supported() {
+            for growth in demand.growth(&state, now) {
+                self.grow(growth).await;
+            }
         }
 
         let updated = self.leader.replica.state();

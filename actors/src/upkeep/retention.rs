@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster_state::{AgreedRetention, ClusterState};
 use common::tasks::Task;
 use domain::settings::MEMORY_SECONDS;
-use domain::{Capability, Reply, Timestamp};
+use domain::{Reply, Timestamp};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use state_machine::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns};
@@ -127,10 +127,6 @@ async fn archive_regularly(leader: &LeaderContext) -> Infallible {
 /// error.
 async fn archive(leader: &LeaderContext, time_in_memory: Duration) -> io::Result<()> {
     let state = leader.replica.state();
-    if !state.release.has(Capability::OldRuns) {
-        return Ok(());
-    }
-
     let memory_millis = time_in_memory.as_millis() as u64;
     let runs_by_day = blocking(move || Ok(state.runs_to_archive(clock::now(), memory_millis))).await?;
 

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use actors::gateway::Rejection;
 use actors::replica::Replica;
 use actors::root::{self, ActorDependencies, Handle};
-use domain::{AttemptId, BootId, JobId, JobState, NodeContents, NodeProperties, Outcome, Requirements};
-use state_machine::{AnnounceTraits, Command, Placement};
+use domain::{
+    AttemptId, BootId, JobId, JobState, NodeContents, NodeProperties, Outcome, Release, Reply, Requirements,
+};
+use state_machine::{AnnounceTraits, Command, Placement, RaiseRelease};
 
 use super::{ME, first, parts, until_state};
-use crate::support::{Bench, OneCopy, PATIENCE, preempt, preemptible, raise_release, submit, submit_with};
+use crate::support::{Bench, OneCopy, PATIENCE, preempt, preemptible, submit, submit_with, until};
 
 struct Node {
     copy: Arc<OneCopy>,
@@ -19,22 +22,22 @@ struct Node {
 
 impl Node {
     /// Registered with boot 0, and not running.
-    fn in_first_release() -> Self {
-        let node =
-            Self { copy: OneCopy::led_by(ME), bench: Arc::default(), dir: tempfile::tempdir().unwrap() };
+    fn of_release(release: Release) -> Self {
+        let node = Self {
+            copy: OneCopy::of_release(ME, release),
+            bench: Arc::default(),
+            dir: tempfile::tempdir().unwrap(),
+        };
         node.copy.apply(Command::RegisterNode(node.parts(0).runner.facts));
         node
     }
 
     fn new() -> Self {
-        let node = Self::in_first_release();
-        raise_release(&node.copy);
-        node
+        Self::of_release(Release::OLDEST_SUPPORTED)
     }
 
     fn parts(&self, boot: u64) -> ActorDependencies {
         let mut parts = parts(&self.copy, &self.bench, self.dir.path(), boot);
-        parts.runner.facts.version = "0.2.0".to_owned();
         parts.runner.facts.capacity.slots = 4;
         parts
     }
@@ -129,30 +132,45 @@ async fn preemption_at_a_drain_deadline_is_not_a_loss() {
 }
 
 #[tokio::test]
-async fn node_without_taints_takes_jobs_during_an_upgrade() {
-    let node = Node::in_first_release();
-    let mut parts = node.parts(1);
-    parts.runner.traits = Arc::new(NodeProperties { pool: "big".to_owned(), ..NodeProperties::default() });
-    let handle = root::start(parts).await.unwrap();
-    until_state(&node.copy, submit(&node.copy, 1, &[]), JobState::Running).await;
-    raise_release(&node.copy);
-    node.copy.until("it announces its pool", |state| state.node_properties(ME).pool == "big").await;
+async fn node_runs_nothing_until_the_cluster_has_a_supported_release() {
+    let node = Node::of_release(Release::THIRD);
+    let placed = submit(&node.copy, 1, &[]);
+    let queued = submit(&node.copy, 2, &[]);
+    node.place(placed);
+    let handle = node.start(1).await;
+
+    // A leader of 0.5 works in such a cluster, and may ask for a start.
+    until("the node has a lease", async || !handle.heartbeats().live().is_empty()).await;
+    let fence = node.copy.state().jobs.get(&placed).unwrap().fence;
+    assert!(matches!(handle.runners().start(first(placed), fence).await, Err(Rejection::Unavailable)));
+    assert_eq!(node.copy.state().jobs.get(&queued).unwrap().attempts, 0);
+    assert!(node.bench.begun.lock().unwrap().is_empty());
+
+    assert_eq!(node.copy.apply(RaiseRelease { to: Release::current() }.into()), Reply::Done);
+    until_state(&node.copy, placed, JobState::Running).await;
+    until_state(&node.copy, queued, JobState::Running).await;
+    handle.shutdown().await;
+}
+
+#[tokio::test]
+async fn node_without_an_executor_does_not_hold_the_agreement_up() {
+    let copy = OneCopy::of_release(ME, Release::FIRST);
+    let bench = Arc::new(Bench { is_down: true.into(), ..Bench::default() });
+    let dir = tempfile::tempdir().unwrap();
+    let handle = root::start(parts(&copy, &bench, dir.path(), 1)).await.unwrap();
+
+    copy.until("the release can rise", |state| state.next_release() == Some(Release::current())).await;
+    assert!(handle.heartbeats().live().is_empty());
     handle.shutdown().await;
 }
 
 #[tokio::test]
 async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
-    let node = Node::in_first_release();
+    let node = Node::new();
     let plain = submit(&node.copy, 1, &[]);
     let mut parts = node.parts(1);
     parts.runner.traits = Arc::new(tainted());
     let handle = root::start(parts).await.unwrap();
-    // The reaper's sweeps give the scheduler time for a wrong plan.
-    while handle.heartbeats().live().is_empty() {
-        super::looked_again(&node.copy).await;
-    }
-    super::looked_again(&node.copy).await;
-    raise_release(&node.copy);
     until_state(&node.copy, submit_with(&node.copy, 2, tolerant()), JobState::Running).await;
     assert_eq!(node.copy.state().jobs.get(&plain).unwrap().attempts, 0);
     handle.shutdown().await;

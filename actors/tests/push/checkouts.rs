@@ -40,7 +40,6 @@ fn add_library(server: &PrivateGit) {
 async fn other_repository_has_its_tags_and_history_and_a_branch_wins_over_a_tag() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), false).await;
-    node.raise_release().await;
     let server = PrivateGit::start("on: push\n", "", "").unwrap();
     add_library(&server);
     register_with(&node, server.url(), domain::CheckSettings::default());
@@ -83,7 +82,6 @@ jobs:
     let server = PrivateGit::start(workflow, "x-access-token", "t0ken").unwrap();
     add_library(&server);
     git(&server.repo(), &["-c", "protocol.file.allow=always", "submodule", "add", "-q", "../lib"]).unwrap();
-    node.raise_release().await;
     let trust = domain::TrustSettings { submodules: Some(Vec::new()), ..Default::default() };
     register_trusting(
         &node,

@@ -22,7 +22,6 @@ async fn installed_tools_stay_until_the_image_changes_or_the_shadow_ends() {
     .unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     let node = start(dir.path(), true).await;
-    node.raise_release().await;
     let image = format!("troupe/tools-{}:local", node.node);
     let steps = "[{uses: actions/checkout@v4}, {uses: ./setup}]";
     let (server, _) = repository(

@@ -28,7 +28,6 @@ struct PullRequest {
 
 impl PullRequest {
     async fn open(node: &Node, of_base: &str, builds_merge: bool) -> Self {
-        node.raise_release().await;
         let server = GitServer::start(WORKFLOW).unwrap();
         let head = server.commit("topic", "of the pull request").unwrap();
         git(&server.repo(), &["update-ref", "refs/pull/7/head", &head]).unwrap();

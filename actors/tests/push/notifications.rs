@@ -51,7 +51,6 @@ impl World {
         };
         let state = (NodeId(1), OneCopy::led_by(NodeId(1)));
         let node = start_on(dir.path(), false, ActionRules::default(), state, settings.clone()).await;
-        node.raise_release().await;
         let (git, commit) = repository(&node, &workflow("exit 1"));
         accept(&node, DeliveryId(1), commit);
         node.copy.until("the schedule is known", |state| state.triggers.contains(&REPO)).await;

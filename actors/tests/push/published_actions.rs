@@ -34,7 +34,6 @@ fn actions() -> (GitServer, ActionRules) {
 pub(super) async fn used(dir: &Path, docker: bool, steps: &str) -> String {
     let (server, rules) = actions();
     let node = start_with(dir, docker, rules).await;
-    node.raise_release().await;
     let job = "    runs-on: linux\n    container: troupe/busybox:local\n";
     let workflow = format!("on: push\njobs:\n  a:\n{job}    steps: {steps}\n");
     let (state, run) = push(&node, &workflow).await;

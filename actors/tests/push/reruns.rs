@@ -83,7 +83,6 @@ async fn finished(node: &Node) -> (RunId, Outcome, String) {
 async fn reruns_take_over_outputs_artifacts_and_logs_of_removed_runs() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), false).await;
-    node.raise_release().await;
     let (server, _) = repository(&node, WORKFLOW);
     accept(
         &node,

@@ -304,12 +304,6 @@ impl Cluster {
         Node { plan, id, dir, executor, logs, blobs, work }
     }
 
-    /// Ends a rolling upgrade. Until then, nodes store only what the first release can read.
-    pub fn upgrade(&self) {
-        self.copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
-        assert!(self.copy.state().replicates_blobs());
-    }
-
     /// Submits a run with these jobs and starts none of them.
     pub fn submit(&self, event: Event, specs: &[JobSpec]) -> RunId {
         let earlier = self.deliveries.load(Ordering::Relaxed);

@@ -22,7 +22,7 @@ use fixtures::wait::{Wait, saw};
 use futures::future::BoxFuture;
 use replication::ClusterStorage;
 use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
-use state_machine::{Apply, Command, Effect, Entry, PutPolicy, RaiseRelease, Reserve};
+use state_machine::{Apply, Command, Effect, Entry, PutPolicy, Reserve};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -77,10 +77,6 @@ fn submit_changed(copy: &OneCopy, id: u128, change: impl FnOnce(&mut NewJob)) ->
     }
     assert!(matches!(copy.apply(command), Reply::Run { .. }));
     JobId { run: RunId(id), index: 0 }
-}
-
-pub fn raise_release(copy: &OneCopy) {
-    assert_eq!(copy.apply(RaiseRelease { to: Release::SECOND }.into()), Reply::Done);
 }
 
 pub fn preemptible() -> Requirements {
@@ -163,10 +159,15 @@ pub struct OneCopy {
 }
 
 impl OneCopy {
+    /// An empty cluster of the oldest supported release.
     pub fn led_by(node: NodeId) -> Arc<Self> {
+        Self::of_release(node, Release::OLDEST_SUPPORTED)
+    }
+
+    pub fn of_release(node: NodeId, release: Release) -> Arc<Self> {
         let leadership = Leadership { term: 1, leader: Some((node.0, NodeAddress::default())), is_me: true };
         Arc::new(Self {
-            state: Mutex::default(),
+            state: Mutex::new(Arc::new(ClusterState { release, ..ClusterState::default() })),
             applied: watch::channel(0).0,
             effects: broadcast::channel(1024).0,
             leadership: watch::channel(leadership).0,
@@ -249,6 +250,8 @@ pub struct Bench {
     pub begun: Mutex<HashMap<AttemptId, Begun>>,
     pub cleaned: Mutex<Vec<AttemptId>>,
     pub panics: Mutex<bool>,
+    /// Whether the executor fails to list its attempts.
+    pub is_down: AtomicBool,
     /// Cleanups do not end while this is set.
     pub holds_cleanups: watch::Sender<bool>,
     pub is_disk_low: Mutex<bool>,
@@ -293,6 +296,9 @@ impl Work for BenchWork {
     }
 
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>> {
+        if self.0.is_down.load(Ordering::Relaxed) {
+            return Box::pin(std::future::ready(Err(SurvivorsError::new("it is down"))));
+        }
         let begun = self.0.begun.lock().unwrap();
         let of = |(attempt, (fence, _)): (&AttemptId, &Begun)| Survivor {
             attempt: *attempt,

@@ -31,7 +31,7 @@ pub fn facts((node, name, boot): (NodeId, &str, BootId), addr: &str) -> NodeRegi
         http_addr: "127.0.0.1:1".to_owned(),
         labels: Labels::default(),
         capacity: Capacity::default(),
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }
 

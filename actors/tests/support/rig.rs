@@ -14,12 +14,12 @@ use domain::{
 use fixtures::SshHost;
 use futures::StreamExt;
 use job_context::job_secrets::JobSecrets;
-use state_machine::{AnnounceTraits, Command, NodeRegistration};
+use state_machine::{AnnounceTraits, Command};
 use storage::logs::{Content, Frame, follow};
 
 use crate::support::cluster::{self, Cluster, Given, Node, NodePlan};
 pub use crate::support::cluster::{Kind, Running, run, step};
-use crate::support::{OneCopy, PATIENCE, raise_release, until};
+use crate::support::{OneCopy, PATIENCE, until};
 
 /// The fence of a rig's first attempt.
 pub const FENCE: Fence = Fence(3);
@@ -72,7 +72,6 @@ impl Rig {
         let mut plan = NodePlan::new(node, 1);
         plan.registration.capacity =
             Capacity { resources: Resources { cpu_millis: 1000, memory_mib: 1000 }, slots: 2 };
-        plan.registration.version = "test".to_owned();
         let mut cluster = Cluster::led_by(node);
         let run = RunId(u128::from(node.0));
         cluster.copy.apply(Command::from(state_machine::SubmitRun {
@@ -96,11 +95,6 @@ impl Rig {
     /// Replaces the attempt with one that has requirements. The state says that the node has one device of each of
     /// the kinds `null` and `removed`, but its configuration has only the first.
     pub fn require(&mut self, spec: &JobSpec, requirements: Requirements, from_fork: bool) {
-        self.copy.apply(Command::RegisterNode(NodeRegistration {
-            version: "0.2.0".to_owned(),
-            ..self.plan.registration.clone()
-        }));
-        raise_release(&self.copy);
         let devices = ["null", "removed"].map(|kind| (kind.into(), ["0".into()].into())).into();
         let traits = Arc::new(NodeProperties { devices, ..NodeProperties::default() });
         self.copy.apply(AnnounceTraits { node: self.id, boot: BootId(1), traits }.into());

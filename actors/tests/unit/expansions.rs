@@ -109,7 +109,4 @@ fn waiting_delivery_is_retried_once_before_a_later_one() {
     let mut new = delivery(waits(NOW - 5000), "refs/heads/main", 6);
     new.tries = 0;
     assert_eq!(given(&state(failing.chain([(6, new)])), &HashSet::new()), [6]);
-    // Nodes of the first release refuse to retry a delivery before its time.
-    let old = ClusterState { release: Release::FIRST, ..of(due - 1) };
-    assert_eq!(given(&old, &HashSet::new()), [2]);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{BackupFailure, BackupFolder, Capability, CopyLocation, NodeId, settings};
+use domain::{BackupFailure, BackupFolder, CopyLocation, NodeId, settings};
 use raft_store::Store;
 use state_machine::ReportBackups;
 
@@ -32,9 +32,6 @@ impl BackupRecords {
         let known = self.on_record(report.place());
         if known == *report.folder || known.is_empty() && report.folder.is_empty() {
             return true;
-        }
-        if !self.store.state().release.has(Capability::ScheduledBackups) {
-            return false;
         }
         let reported = self.store.propose(report.into()).await;
         reported.inspect_err(|error| tracing::info!(%error, "cannot report the backups now")).is_ok()

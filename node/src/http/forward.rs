@@ -9,6 +9,7 @@ use actors::fitness::Obstacle;
 use actors::health::ActorProblem;
 use api::operations::probes::{TAKES_NO_WORK, no_work_response};
 use api::{Code, Problem};
+use domain::Release;
 use hyper_util::rt::TokioIo;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -33,6 +34,8 @@ pub enum NotReady {
     Actor(ActorProblem),
     #[error("{TAKES_NO_WORK}: it has not registered; check its log and its Docker engine")]
     NotRegistered,
+    #[error("{TAKES_NO_WORK}: its cluster is still at release {0}; see `troupe health`")]
+    UnsupportedRelease(Release),
     #[error("{TAKES_NO_WORK}: {0}")]
     Unfit(Obstacle),
 }
@@ -80,9 +83,9 @@ impl Forwarder {
             std::future::ready(Ok::<_, Infallible>(match &decision {
                 Ok(()) if path == b"/healthz" => "ok\n".into_response(),
                 Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
-                Err(why @ (NotReady::NotRegistered | NotReady::Unfit(_))) => {
-                    no_work_response(why.to_string())
-                }
+                Err(
+                    why @ (NotReady::NotRegistered | NotReady::UnsupportedRelease(_) | NotReady::Unfit(_)),
+                ) => no_work_response(why.to_string()),
                 Err(why) => api::response::problem(Problem::new(Code::Unavailable, why.to_string())),
             }))
         });

@@ -166,5 +166,9 @@ fn readiness(node: NodeId, uplink: &Uplink, parts: Option<&(Fitness, StatusBoard
     if uplink.state().nodes.get(&node).is_none_or(|node| node.lost) {
         return Err(NotReady::NotRegistered);
     }
+    let release = uplink.state().release;
+    if !release.is_supported() {
+        return Err(NotReady::UnsupportedRelease(release));
+    }
     fitness.obstacles().first().map_or(Ok(()), |obstacle| Err(NotReady::Unfit(obstacle.clone())))
 }

@@ -62,7 +62,7 @@ impl Members {
     }
 
     /// Checks that the token may manage nodes. Allows a missing token while the cluster is at release 0.1,
-    /// whose nodes send none.
+    /// because nodes of 0.4 and 0.5 then send none.
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
         let state = &self.view.current().state;
         match bearer {
@@ -76,8 +76,7 @@ impl Members {
     }
 
     /// Asks the leader for a membership change, with a user's token or on this node's own behalf. Retries on
-    /// `Unavailable` until the proposal timeout: a leader may be elected soon, or this node may not know yet
-    /// that the leader requires the token.
+    /// `Unavailable` until the proposal timeout, because a leader may be elected soon.
     pub(crate) async fn request_change(
         &self,
         request: MembersRequest,
@@ -111,8 +110,7 @@ impl Members {
 
         let changes_members = !matches!(request, MembersRequest::List);
         let mut connection = Connection::new(self.connector.clone(), leader, address);
-        // Nodes of release 0.1 cannot decode a request with a token.
-        let message = match bearer.filter(|_| self.view.current().state.forwards_tokens()) {
+        let message = match bearer {
             Some(bearer) => Request::MembersFor(bearer.clone(), request),
             None => Request::Members(request),
         };

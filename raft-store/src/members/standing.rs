@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{BootId, Capability, NodeId};
+use domain::{BootId, NodeId};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -171,9 +171,8 @@ impl Members {
 
         // Whether the caller may give its node a new address.
         let may_move = match self.check_process(hello).await {
-            // A boot id tells a node's processes apart. Once the cluster's release makes every member send
-            // one, a process without one can only come from an old copy of the disk.
-            Ok(()) => hello.boot.is_some() || !state.release.has(Capability::OneProcessPerNode),
+            // A boot id tells a node's processes apart. A caller without one is not a node's process.
+            Ok(()) => hello.boot.is_some(),
             Err(Objection::Busy(_)) => false,
             Err(Objection::Copy { first_addr }) => return MembershipStatus::Copy(first_addr),
         };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{Capability, Timestamp};
+use domain::Timestamp;
 use futures::future::join_all;
 use state_machine::SetTime;
 use tokio::time::{Instant, timeout};
@@ -30,18 +30,14 @@ pub(crate) async fn run(members: Arc<Members>) {
 
     loop {
         let current = leadership.borrow_and_update().clone();
-        let has_leader = current.leader.is_some();
         let is_set = match current.leader {
             Some(_) if current.is_me => members.set_time_by_majority(&mut connections).await,
             Some(leader) => members.take_time_of_leader(&mut connections, leader).await,
             None => false,
         };
 
-        // Until the clock is set for the first time, retry sooner. But a leader of release 0.3 closes the
-        // link at each question, so asking it more often would not help.
-        let leader_may_be_old =
-            !members.view.current().state.release.has(Capability::ClusterTime) && has_leader;
-        let retry_soon = !is_set && !leader_may_be_old && members.clock.confirmed_time().is_none();
+        // Until the clock is set for the first time, retry sooner.
+        let retry_soon = !is_set && members.clock.confirmed_time().is_none();
         let pause = if retry_soon { members.timings.heartbeat } else { members.timings.election };
 
         if let Ok(Err(_closed)) = timeout(pause, leadership.changed()).await {
@@ -74,11 +70,6 @@ impl Members {
         let state = self.view.current().state.clone();
         let previous = self.clock.confirmed_time().unwrap_or(state.now);
         let Some(time) = choose(&times, voters.len(), previous) else {
-            // Too few voters have answered. Members of release 0.3 never do, so while the cluster may have
-            // such members, the leader takes its own time as the cluster's.
-            if !state.release.has(Capability::ClusterTime) {
-                self.clock.set(Reading::taken_now(self.clock.now()));
-            }
             return false;
         };
 

@@ -186,8 +186,8 @@ impl Server {
         answers
     }
 
-    /// Like `propose`, for nodes of release 0.1. They cannot decode `Denied`, so denied commands are reported
-    /// as `NotLeader`. The sender then retries until its timeout.
+    /// Like `propose`, for a node of 0.4 or 0.5 whose state is still at release 0.1. Denied commands are reported
+    /// as `NotLeader`, so that the sender tries again, with the token once it has caught up.
     pub(super) async fn propose_without_token(
         &self,
         from: u64,

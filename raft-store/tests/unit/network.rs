@@ -63,12 +63,7 @@ impl Transport for Far {
             let (near, far) = tokio::io::duplex(1024);
             let serve = answer(far, self.refuses_after.filter(|_| first));
             self.links.lock().spawn(serve);
-            Ok(Channel {
-                stream: Box::new(near),
-                peer: "far".to_owned(),
-                remote: "far away".to_owned(),
-                version: 1,
-            })
+            Ok(Channel { stream: Box::new(near), peer: "far".to_owned(), remote: "far away".to_owned() })
         })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use domain::{
-    ActionSource, Event, MoveFacts, NewJob, NewRun, PullRequest, Release, Triggers, TrustLevel, VerifiedFacts,
+    ActionSource, Event, MoveFacts, NewJob, NewRun, PullRequest, Triggers, TrustLevel, VerifiedFacts,
 };
 use expansion::run_factory::RunFactory;
 use rand::RngExt as _;
@@ -153,8 +153,7 @@ impl Project {
     pub fn expand(&self, event: &Event) -> Vec<NewRun> {
         let facts = RunFacts { repository: self.name.clone(), ..RunFacts::default() };
         let input = ExpansionInput { event, only_path: "", facts: &facts, files: self, changed: &|_| None };
-        let mut runs =
-            workflow::expand(&self.workflows, &input, &mut RunFactory { release: Release::current() });
+        let mut runs = workflow::expand(&self.workflows, &input, &mut RunFactory);
         for job in runs.iter_mut().flat_map(|run| &mut run.jobs) {
             let plain = NewJob::named("plain");
             job.labels = plain.labels;

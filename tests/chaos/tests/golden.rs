@@ -5,6 +5,8 @@ use std::time::Duration;
 use chaos::client::Client;
 use chaos::cluster::Cluster;
 use chaos::golden::{self, Golden, Project, old_runs};
+use chaos::node::Node;
+use chaos::push::Webhook;
 use chaos::stored::{blobs, until_copied};
 use chaos::{released, until};
 use fixtures::MockForge;
@@ -70,6 +72,66 @@ async fn output_of_the_first_release_gets_copies_and_survives_the_loss_of_its_no
     for file in &files[victim] {
         assert!(left.iter().any(|copy| copy.digest == file.digest && copy.is_intact()), "{file:?} is lost");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absent_peer_of_the_first_release_holds_all_work_until_it_is_removed() {
+    absent_member_holds_all_work(released::FIRST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn absent_worker_of_the_third_release_holds_all_work_until_it_is_removed() {
+    absent_member_holds_all_work(released::THIRD).await;
+}
+
+/// Skips to this release with all nodes but the last.
+async fn absent_member_holds_all_work(commit: &str) {
+    let (dir, stored) = golden::unpacked(&golden::of(commit));
+    let mut cluster = golden::stopped(dir, stored.at, &stored.token).await;
+    let absent = cluster.nodes.last().unwrap().name.clone();
+    for number in 0..cluster.nodes.len() - 1 {
+        cluster.start_node(number);
+    }
+    let node = &cluster.nodes[0];
+    let waits = format!("it waits for {absent}");
+
+    until_readiness(node, 503, &waits).await;
+    drop(node.health_with(&waits).await);
+    let webhook = Webhook::push(&"a".repeat(40), "held").post(node).await.unwrap();
+    assert_eq!(webhook.status(), 503);
+    assert!(webhook.text().await.unwrap().contains(&waits));
+    let backup = node.request(Method::GET, "/v1/cluster/backup").send().await.unwrap();
+    assert_eq!(backup.status(), 200);
+    assert!(!backup.bytes().await.unwrap().is_empty());
+
+    cluster.until_lost(cluster.nodes.len() - 1).await;
+    drop(node.cli(&["cluster", "remove", &absent]).expect_success());
+    until_readiness(node, 200, "true").await;
+    node.submit(&json!({ "script": "true" })).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_of_the_third_release_is_recovered_alone_and_takes_work() {
+    let (dir, stored) = golden::unpacked(&golden::of(released::THIRD));
+    let mut cluster = golden::stopped(dir, stored.at, &stored.token).await;
+    let config = cluster.nodes[0].config_file();
+    let recover = ["cluster", "recover", "--yes", "--config", config.to_str().unwrap()];
+    drop(cluster.nodes[0].cli(&recover).expect_success());
+
+    cluster.start_node(0);
+    until_readiness(&cluster.nodes[0], 200, "true").await;
+    cluster.nodes[0].submit(&json!({ "script": "true" })).await;
+}
+
+async fn until_readiness(node: &Node, status: u16, words: &str) {
+    until(format!("/readyz answers {status} with {words:?}"), async || {
+        let answer = node.request(Method::GET, "/readyz").send().await.ok()?;
+        let found = answer.status();
+        let text = answer.text().await.ok()?;
+        fixtures::wait::saw(format_args!("{found} {text}"));
+        (found == status && text.contains(words)).then_some(())
+    })
+    .await;
 }
 
 /// Compares everything that the released build showed with the first node, and the API responses also with

@@ -377,10 +377,7 @@ fn a_planner_that_has_forgotten_shapes_plans_like_a_new_one() {
 #[test]
 fn requirements_wait_for_the_second_release() {
     let needy = asking(|it| it.disk_mib = 1);
-    let hinted = NewJob { image: Some("a".into()).into(), ..plain(0, 1) };
-    assert_eq!(support::submit(run(1, vec![needy.clone()])).since(), Release::SECOND);
-    assert!(run(1, vec![needy]).for_release(Release::FIRST).error.unwrap().contains("release 0.2"));
-    assert_eq!(run(1, vec![hinted]).for_release(Release::FIRST), run(1, vec![plain(0, 1)]));
+    assert_eq!(support::submit(run(1, vec![needy])).since(), Release::SECOND);
 }
 
 #[test]

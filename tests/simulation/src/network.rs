@@ -22,8 +22,6 @@ use crate::trace::Trace;
 use stream::End;
 pub use stream::SimStream;
 
-/// The version of the Raft protocol that all simulated nodes speak.
-const VERSION: u16 = 2;
 /// The normal latency in milliseconds.
 const DEFAULT_LATENCY: (u64, u64) = (1, 3);
 
@@ -302,12 +300,7 @@ impl State {
                 if self.ports[node].up {
                     let stream = SimStream::new(network.clone(), id, 1);
                     let peer = SimNetwork::name(from);
-                    let channel = Channel {
-                        stream: Box::new(stream),
-                        remote: SimNetwork::addr(from),
-                        peer,
-                        version: VERSION,
-                    };
+                    let channel = Channel { stream: Box::new(stream), remote: SimNetwork::addr(from), peer };
                     self.ports[node].backlog.push_back(channel);
                     after.wake.extend(self.ports[node].waker.take());
                     self.send(id, 0, Packet::Opened);
@@ -386,7 +379,7 @@ impl Transport for Dial {
             tokio::time::timeout(timeout, poll_fn(|cx| stream.poll_open(cx)))
                 .await
                 .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-            Ok(Channel { stream: Box::new(stream), remote: addr.to_owned(), peer, version: VERSION })
+            Ok(Channel { stream: Box::new(stream), remote: addr.to_owned(), peer })
         })
     }
 }

@@ -3,8 +3,11 @@
 use std::collections::HashSet;
 
 use cluster_state::RerunScope;
-use domain::{AttemptId, Release, RerunOptions, RunId};
-use state_machine::{DeleteRun, ExpireHistory, ForgetRuns, RebuildJob, StartRerun};
+use domain::{AttemptId, RerunOptions, RunId};
+use state_machine::{
+    Command, DeleteRun, ExpireHistory, ForgetRuns, RebuildJob, Rerun, RerunDebug, RerunFresh, RerunFromForge,
+    RerunJobs, StartRerun,
+};
 
 use crate::model::{Fault, Origin, Purpose, RunModel, Stage, User};
 use crate::world::{NODES, World};
@@ -55,12 +58,12 @@ impl World {
         let options = RerunOptions { is_fresh: self.one_in(4), debug_seconds: self.one_in(4).then_some(60) };
         let rerun =
             StartRerun { id, of, scope, options, sender: self.sender(by), is_from_forge, key: String::new() };
-        let form = self.pick([Release::THIRD, Release::FIFTH]).unwrap();
+        let in_form = self.pick([in_released_form as fn(_) -> _, Command::from]).unwrap();
         self.note_run(
             &format!("{by:?} reruns {} of", scope.map_or("all".to_owned(), |scope| format!("{scope:?}"))),
             of,
         );
-        if !self.apply((!is_from_forge).then_some(by), rerun.for_release(form)) {
+        if !self.apply((!is_from_forge).then_some(by), in_form(rerun)) {
             return;
         }
         for (job, record) in self.state.jobs_of(id) {
@@ -196,5 +199,19 @@ impl World {
             self.must(ForgetRuns { runs: vec![run] });
             self.model.expire_run(run);
         }
+    }
+}
+
+/// Returns the command that release 0.3 has logged for this rerun.
+fn in_released_form(start: StartRerun) -> Command {
+    let StartRerun { id, of, scope, options, sender, is_from_forge, key } = start;
+    let RerunOptions { is_fresh, debug_seconds } = options;
+    let rerun = Rerun { id, of, sender, key };
+    match (debug_seconds, scope) {
+        _ if is_from_forge => RerunFromForge { rerun, scope }.into(),
+        (Some(keep_seconds), _) => RerunDebug { rerun, scope, is_fresh, keep_seconds }.into(),
+        _ if is_fresh => RerunFresh { rerun, scope }.into(),
+        (None, Some(scope)) => RerunJobs { id, of, scope, sender: rerun.sender, key: rerun.key }.into(),
+        (None, None) => rerun.into(),
     }
 }

@@ -35,10 +35,10 @@ impl Protocol {
     pub const fn versions(self) -> Versions {
         match self {
             Self::Actors | Self::Bulk => Versions { min: 1, max: 1 },
-            // Version 2 adds the messages of release 0.4, with which a process says who it is.
-            Self::Raft => Versions { min: 1, max: 2 },
+            // Version 2 is that of release 0.4. Earlier nodes are kept out, because they cannot read what this one writes.
+            Self::Raft => Versions { min: 2, max: 2 },
             // Each release adds a version, from which a peer learns which rows the worker can read.
-            Self::Worker => Versions { min: 1, max: 4 },
+            Self::Worker => Versions { min: 2, max: 4 },
         }
     }
 

@@ -76,7 +76,7 @@ impl Cluster {
         let occasion =
             ExpansionInput { event: &event, only_path: "", facts: &facts, files: &files, changed: &|_| None };
         let file = ("ci.yml".to_owned(), caller.as_bytes().to_vec());
-        let runs = workflow::expand(&[file], &occasion, &mut RunFactory { release: domain::Release::SECOND });
+        let runs = workflow::expand(&[file], &occasion, &mut RunFactory);
         assert_eq!(runs[0].error, None);
         cluster.run = runs[0].id;
         let delivery = DeliveryId(1);

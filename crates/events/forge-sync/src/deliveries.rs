@@ -8,7 +8,7 @@ use clock::now;
 use cluster_state::ClusterState;
 use domain::{
     Capability, DeliveryId, Event, EventKind, MoveFacts, MoveNews, MoveSource, NewDefault, ONLY_TRIGGERS,
-    RefClass, Release, RepoId, RunId, Timestamp,
+    RefClass, RepoId, RunId, Timestamp,
 };
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
@@ -100,7 +100,7 @@ impl Connector {
             // Add the index to the time, so that ids created in the same millisecond keep the webhook's order.
             let id = DeliveryId::from_parts(Timestamp(now().0 + index), rand::random());
             let only_path = only_path(&delivery, is_by_job);
-            AcceptDelivery { only_path, ..accept_command(id, repo, delivery, state.release) }
+            AcceptDelivery { only_path, ..accept_command(id, repo, delivery) }
         };
         Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason, is_by_job })
     }
@@ -138,7 +138,7 @@ impl Connector {
         };
         self.0.replica.current().await?;
         let close = ClosePullRequest { runs: waiting_runs_of(&self.state(), repo, event) };
-        if !close.runs.is_empty() && self.state().release.has(Capability::ClosedPullRequests) {
+        if !close.runs.is_empty() {
             self.commit(close).await?;
         }
         Ok(())
@@ -311,10 +311,6 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     let action = &*delivery.action;
     let name =
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
-    let since = if kind.is_dispatch() { Capability::ForgeDispatches.release() } else { kind.since() };
-    if state.release < since {
-        return Some(format!("{name} starts runs once all nodes have release {since}"));
-    }
     if let Some(why) = state.repo_status(repo).inactivity {
         return Some(format!("the repository starts no runs, because it is {}", why.as_str()));
     }
@@ -328,8 +324,8 @@ fn digest_in(repo: RepoId, delivery: &Delivery) -> [u8; 32] {
     Sha256::new().chain_update(repo.to_string()).chain_update(delivery.digest).finalize().into()
 }
 
-fn accept_command(id: DeliveryId, repo: RepoId, delivery: Delivery, release: Release) -> AcceptDelivery {
+fn accept_command(id: DeliveryId, repo: RepoId, delivery: Delivery) -> AcceptDelivery {
     let digest = digest_in(repo, &delivery);
-    let event = delivery.event.for_release(release);
+    let event = delivery.event.with_one_payload();
     AcceptDelivery { id, repo, key: delivery.key, digest, event, only_path: String::new() }
 }

@@ -57,15 +57,13 @@ impl MissedChanges {
         let mut findings = Findings::default();
         let before_list = server.connector.state();
         // The list goes first, so that a new branch's run knows whether it is protected.
-        let lists = match before_list.release.has(Capability::RefComparison) {
-            true => Some(server.list_refs(api, id, repo).await),
-            false => None,
-        };
+        let lists = server.list_refs(api, id, repo).await;
         read_feed(server, api, id, repo, patience, &mut findings).await?;
+        let (listed, pull_requests) = lists?;
         // The feed has richer payloads, so the comparison waits for it.
-        let Some((listed, pull_requests)) = lists.transpose()?.filter(|_| !findings.has_recent_change) else {
+        if findings.has_recent_change {
             return Ok(findings);
-        };
+        }
         findings.listed_refs = listed.len();
         let earlier = std::mem::take(&mut self.waiting);
         let mut gone = Vec::new();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clock::now;
 use common::tasks::Task;
 use domain::limits::{MAX_GROUPS, MAX_NAME_BYTES};
-use domain::{Capability, Digest, Fence, Person, PersonId, Profile, Refusal, Sealed, TokenId};
+use domain::{Digest, Fence, Person, PersonId, Profile, Refusal, Sealed, TokenId};
 use forge_api::Error::{Rejected, Unavailable};
 use forge_api::ForgeRepo;
 use parking_lot::Mutex;
@@ -163,8 +163,7 @@ impl Server {
         // An identity provider names the address only at a sign-in.
         let known = state.people.get(&person_id(&self.name, &self.settings.url, &identity.subject));
         let mail = identity.mail.or_else(|| Some(known?.profile.mail.to_string()));
-        let mail =
-            mail.filter(|mail| mail.len() <= MAX_NAME_BYTES && state.release.has(Capability::PersonalMail));
+        let mail = mail.filter(|mail| mail.len() <= MAX_NAME_BYTES);
         Ok((
             Profile { name, groups, roles, mail: mail.unwrap_or_default().into() },
             version.unwrap_or_default(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_state::ClusterState;
-use domain::{Capability, ContactKind, RepoId};
+use domain::{ContactKind, RepoId};
 use git::{CredentialCheckError, Mirrors};
 
 use crate::comparison::{found_push, has_many_tags};
@@ -34,9 +34,7 @@ impl Connector {
     async fn try_to_poll(&self, mirrors: &Mirrors, id: RepoId) -> Result<(), Error> {
         let state = self.state();
         let status = state.repo_status(id);
-        let is_due = state.release.has(Capability::RefComparison)
-            && status.inactivity.is_none()
-            && status.link.is_none();
+        let is_due = status.inactivity.is_none() && status.link.is_none();
         let Some(repo) = state.repos.get(&id).filter(|_| is_due) else { return Ok(()) };
         let url = mirrors.clone_url(repo).map_err(CredentialCheckError::Access)?;
         let listed = mirrors.list_remote_refs(url.clone()).await.map_err(CredentialCheckError::Git)?;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::ForgeFacts;
 use domain::{
-    Capability, ContactKind, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId,
-    Right, Shadow,
+    ContactKind, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right,
+    Shadow,
 };
 use forge_api::ForgeRepo;
 use forge_api::actions::OwnActions;
@@ -57,7 +57,7 @@ impl Server {
             };
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         // Later, a workflow is switched off in the forge because it has moved here.
-        let is_new = known.is_none() && state.release.has(Capability::InactiveRepos);
+        let is_new = known.is_none();
         let found = if is_new { self.api(&token)?.disabled_workflows(repo).await } else { Ok(Vec::new()) };
         let (disabled, warnings) = match found {
             Ok(paths) => {
@@ -100,7 +100,7 @@ impl Server {
         self.read_workflows(id, repo).await?;
         // Whatever is pushed after the answer must count as a change.
         let state = self.connector.state();
-        if state.release.has(Capability::RefComparison) && !state.has_seen_all_refs(id) {
+        if !state.has_seen_all_refs(id) {
             let first_list = async {
                 let token = self.token_for(&repo.full_name).await?;
                 self.connector
@@ -239,8 +239,7 @@ impl Server {
             name: repo.full_name.parse().map_err(invalid)?,
             clone_url: repo.clone_url.clone(),
             is_public: repo.is_public,
-            is_archived: (repo.is_archived && self.connector.state().release.has(Capability::InactiveRepos))
-                .into(),
+            is_archived: repo.is_archived.into(),
         })
     }
 }

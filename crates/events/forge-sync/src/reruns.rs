@@ -28,8 +28,7 @@ pub fn rerun_commands(
     let command = |of, key, scope| {
         let id = RunId::from_parts(now(), rand::random());
         let options = RerunOptions::default();
-        StartRerun { id, of, scope, options, sender: sender.clone(), is_from_forge: true, key }
-            .for_release(state.release)
+        StartRerun { id, of, scope, options, sender: sender.clone(), is_from_forge: true, key }.into()
     };
     let repeat_all = |runs: Vec<RunId>| {
         let key_for = |run| if key.is_empty() { String::new() } else { format!("{key} {run}") };

@@ -54,7 +54,7 @@ pub struct Delivery {
     pub digest: [u8; 32],
     /// GitHub's name of the activity type, such as `opened`. Empty if the event has none.
     pub action: String,
-    /// The event, with both its normalized and its full payload. [`domain::Event::for_release`] later drops
+    /// The event, with both its normalized and its full payload. [`domain::Event::with_one_payload`] later drops
     /// one of the two.
     pub event: domain::Event,
 }

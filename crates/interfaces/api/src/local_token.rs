@@ -32,7 +32,7 @@ pub async fn create(store: &Store, node: NodeId, input: NewToken) -> Result<Crea
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
         grant: None.into(),
     };
-    if store.state().release.has(Capability::LocalTokens) {
+    if store.state().release.is_supported() {
         expect_done(store.propose(CreateLocalToken { node, token }.into()).await.or_problem()?.reply)?;
     } else {
         create_during_upgrade(store, node, token, &secret).await?;

@@ -1,6 +1,7 @@
 //! Turns the errors of a node's parts into those of the API.
 
 pub use api_model::{Code, Problem};
+use cluster_state::UnsupportedRelease;
 use domain::Reply;
 use raft_store::{MembersError, ProposeError};
 
@@ -29,6 +30,12 @@ impl<T, E: IntoProblem> OrProblem<T> for Result<T, E> {
 impl IntoProblem for replication::HistoryError {
     fn into_problem(self) -> Problem {
         Problem::new(Code::Unavailable, self.to_string())
+    }
+}
+
+impl IntoProblem for UnsupportedRelease {
+    fn into_problem(self) -> Problem {
+        Problem::new(Code::Unavailable, format!("{self}\n{}", Self::ADVICE))
     }
 }
 

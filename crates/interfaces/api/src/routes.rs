@@ -8,9 +8,10 @@ use warp::reply::Response;
 
 use crate::auth::{self, Caller};
 use crate::context::Context;
-use crate::declaration::Declaration;
+use crate::declaration::{Declaration, Operation as _};
 use crate::endpoint::{Handler, TokenHandler};
 use crate::operations::audit;
+use crate::operations::members::RemoveMember;
 use crate::output::Output;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
@@ -42,6 +43,7 @@ pub async fn run_operation(api: &Arc<Api>, request: &mut Request) -> Result<Outp
     match operation.handler {
         Handler::Open(handler) => {
             request.check_query(&operation.query_names())?;
+            admit_change(api, operation).await?;
             handler(api, request).await
         }
         Handler::Token(right, handler) => {
@@ -84,7 +86,18 @@ async fn call(
         api.check_tokens_are_current()?;
     }
     request.check_query(&operation.query_names())?;
+    admit_change(api, operation).await?;
     handler(Context { api, caller, request, needed: (!operation.is_public).then_some(right) }).await
+}
+
+/// Refuses changes, and webhooks too, until the cluster has a supported release. An administrator can still remove
+/// the member that holds the agreement up.
+async fn admit_change(api: &Api, operation: &Declaration) -> Result<(), Problem> {
+    let is_removal = operation.type_name == RemoveMember::DECLARATION.type_name;
+    if operation.method == Method::GET || is_removal {
+        return Ok(());
+    }
+    api.wait_for_supported_release().await
 }
 
 /// Tells nginx not to buffer an event stream, as it does by default.

@@ -26,6 +26,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 static ABSENCE_PERMITS: Semaphore = Semaphore::const_new(8);
 /// How long a request waits for this node to apply a committed change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for the agreement on a supported release.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The services and limits of this node, shared by all requests.
 pub struct Api {
@@ -144,6 +146,20 @@ impl Api {
             self.http.leaderless_reads_seconds
         );
         Err(Problem::new(Code::Unavailable, why))
+    }
+
+    /// Fails until the cluster has agreed on a release in which this build works.
+    pub(crate) fn check_supported_release(&self) -> Result<(), Problem> {
+        self.store.state_without_old_runs().check_supported_release().or_problem()
+    }
+
+    /// Like [`Self::check_supported_release`], but waits briefly. A cluster that is new, restored or upgraded
+    /// agrees just after its nodes have started.
+    pub(crate) async fn wait_for_supported_release(&self) -> Result<(), Problem> {
+        let mut applied = self.store.applied();
+        let is_supported = |_: &_| self.store.state_without_old_runs().release.is_supported();
+        drop(tokio::time::timeout(RELEASE_TIMEOUT, applied.wait_for(is_supported)).await);
+        self.check_supported_release()
     }
 
     /// Fails if the other nodes could not decrypt a secret that this node encrypts.

@@ -26,7 +26,8 @@ fn apply(facts: &mut Facts, command: impl Into<Command>) {
 
 /// A cluster of voters that is well, and has a recent backup.
 fn well(voters: u64) -> Facts {
-    let state = ClusterState { cluster: Some(ClusterId(1)), ..ClusterState::default() };
+    let release = domain::Release::OLDEST_SUPPORTED;
+    let state = ClusterState { cluster: Some(ClusterId(1)), release, ..ClusterState::default() };
     let mut facts =
         Facts { now: Timestamp(START), state: Arc::new(state), has_leader: true, ..Facts::default() };
     for number in 1..=voters {
@@ -38,7 +39,7 @@ fn well(voters: u64) -> Facts {
         let http_addr = String::new();
         let labels = Labels::default();
         let boot = BootId(1);
-        let version = "0.3.0".to_owned();
+        let version = format!("{release}.0");
         let node = NodeRegistration {
             node: id,
             name: name.parse().unwrap(),
@@ -96,7 +97,6 @@ fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
 #[test]
 fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
-    Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
     Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
         repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
         repo.shares_actions = true.into();
@@ -106,6 +106,18 @@ fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     assert!(
         notices.len() == 3 && notices.iter().all(|line| line.contains("app-2") && !line.contains("app-1"))
     );
+}
+
+#[test]
+fn unsupported_release_is_critical_and_names_the_nodes_that_hold_it() {
+    let mut facts = well(3);
+    let state = Arc::make_mut(&mut facts.state);
+    state.release = domain::Release::THIRD;
+    state.nodes.update(&NodeId(3), |node| "0.3.0".clone_into(&mut node.version));
+
+    let wanted = "critical upgrade: the cluster takes no work until its members agree on release 0.4 or later, \
+                  and it is at 0.3; it waits for n3";
+    assert_eq!(found(&facts), [wanted]);
 }
 
 fn found(facts: &Facts) -> Vec<String> {

@@ -21,8 +21,7 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
     let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
     for environment in &environments {
         let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
-        // Ignore errors here, because release 0.1 does not support environment secrets.
-        secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
+        secrets += client.get(&request).await?.names.len();
     }
     let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
     let caches =

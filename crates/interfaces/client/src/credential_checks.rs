@@ -3,7 +3,6 @@
 use domain::RepoName;
 
 use super::{Client, Failure, output, table};
-use api_model::Code;
 use api_model::dto::CredentialCheck;
 use api_model::operations::credential_checks::CheckCredentials;
 
@@ -23,8 +22,6 @@ pub async fn run(client: &Client, name: &RepoName, json: bool) -> Result<u8, Fai
 pub async fn warn_of_failures(client: &Client, name: &RepoName) {
     match client.get(&CheckCredentials { repo: name.to_string() }).await {
         Ok(check) => output::warn(describe_failures(name, check)),
-        // Nodes before release 0.3 have no such check.
-        Err(failure) if failure.has_code(Code::NoRoute) => {}
         Err(failure) => output::warn([format!("cannot try the credentials of {name}: {failure}")]),
     }
 }

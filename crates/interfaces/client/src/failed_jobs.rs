@@ -60,8 +60,6 @@ pub async fn explain(client: &Client, id: RunId, run: &RunView) {
     for (id, job) in failed.iter().take(EXPLAINED_JOBS) {
         match FailedJob::fetch(client, *id, job).await.and_then(|job| job.print(&mut std::io::stderr())) {
             Ok(()) => {}
-            // A node of release 0.2 cannot explain failures.
-            Err(failure) if failure.has_code(Code::NoRoute) => return,
             Err(failure) => return output::notice(&format!("cannot read why it failed: {failure}")),
         }
     }

@@ -140,11 +140,7 @@ async fn slots_of_new_pool(client: &Client, pool: &PoolSettingsView) -> Result<u
     if fitting == pool.slots || pool.single_job || pool.forks {
         return Ok(pool.slots);
     }
-    let edition = match client.get(&GetEditions {}).await {
-        // Release 0.3 has pools, but no editions.
-        Err(failure) if failure.is_not_found() => return Ok(pool.slots),
-        editions => editions?.cluster.parse::<Edition>(),
-    };
+    let edition = client.get(&GetEditions {}).await?.cluster.parse::<Edition>();
     // An edition that this client does not know is a later one.
     let is_earlier = edition.is_ok_and(|edition| !edition.has(NewDefault::SlotsFollowMachine));
     Ok(if is_earlier { pool.slots } else { fitting })

@@ -137,7 +137,7 @@ async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failur
     };
     let goes_on = |job: &&JobView| job.outcome.is_none() && !job.cancel_requested && job.form != "group";
     let keys: Vec<_> = view.jobs.iter().filter(goes_on).map(name).collect();
-    // A node on release 0.1 may respond before it has applied the cancel.
+    // The node that was asked may not have applied the cancel yet.
     if keys.is_empty() || !view.cancel_requested {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster_state::{ClusterState, JobView};
 use containers::kernel::OBSTACLE_ATTRIBUTE;
 use domain::settings::CACHES_REPOSITORY_MIB;
-use domain::{AttemptId, Capability, Event, Fence, JobId, JobState, RepoId, Resource};
+use domain::{AttemptId, Event, Fence, JobId, JobState, RepoId, Resource};
 use forge_api::JobToken;
 use forge_sync::{Connector, NoToken};
 use futures::FutureExt;
@@ -96,7 +96,7 @@ impl PeerServices for LocalPeer {
     fn audit_secrets(&self, attempt: AttemptId, names: Vec<String>) -> PeerAnswer<'_, ()> {
         let state = self.state();
         let is_new = state.jobs.get(&attempt.job).is_some_and(|job| job.state == JobState::Placed);
-        if names.is_empty() || !is_new || !state.release.has(Capability::AuditLog) {
+        if names.is_empty() || !is_new {
             return ready(Ok(())).boxed();
         }
         let record = RecordJobSecrets { node: self.storage.parts().node, attempt, names };

@@ -2,7 +2,7 @@
 
 use cluster_state::JobView;
 use domain::settings::{ISSUER, PUBLIC_URL, Setting};
-use domain::{AttemptId, Capability, Fence, IdentityKey, Influence, InfluenceCause, Refusal, Reply, Sealed};
+use domain::{AttemptId, Fence, IdentityKey, Influence, InfluenceCause, Refusal, Reply, Sealed};
 use raft_store::replica::{ProposeError, SharedReplica};
 use secrets::{CLUSTER_SCOPE, NoKey, OpenError, Purpose, RsaKeyError, SigningKey, Vault};
 use serde_json::json;
@@ -61,9 +61,6 @@ impl Issuer {
     /// # Errors
     /// Says why the cluster issues no tokens.
     pub fn url(&self, state: &JobView) -> Result<String, &'static str> {
-        if !state.release().has(Capability::IdentityTokens) {
-            return Err("not all nodes run release 0.3 yet");
-        }
         let value = |setting: &Setting<String>, own: &String| {
             Some(state.agreed_setting(setting).unwrap_or_else(|| own.clone())).filter(|url| !url.is_empty())
         };

@@ -35,8 +35,6 @@ pub(crate) enum Error {
     Exists(String),
     #[error("exceeded the limit of {} {}", .0.max, .0.description)]
     OverLimit(Limit),
-    #[error("cannot use this service until all nodes of the cluster are upgraded")]
-    Upgrading,
     #[error("cannot take more objects until the earlier ones are stored")]
     Busy,
     #[error(transparent)]
@@ -91,7 +89,7 @@ impl Error {
             Self::Invalid(_) | Self::Key(_) | Self::Artifact(_) | Self::Index(Refused(_)) => {
                 (StatusCode::BAD_REQUEST, "invalid_argument")
             }
-            Self::Upgrading | Self::Busy | Self::Identity(_) | Self::Index(_) => {
+            Self::Busy | Self::Identity(_) | Self::Index(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
         }

@@ -83,10 +83,6 @@ impl Job {
         Ok(blocking(move || blobs.check_free_space(size)).await?)
     }
 
-    pub(crate) fn check_upgraded(&self) -> Result<(), Error> {
-        if self.state().replicates_blobs() { Ok(()) } else { Err(Error::Upgrading) }
-    }
-
     pub(crate) fn check_may_save(&self) -> Result<(), Error> {
         Ok(self.caches.check_save_by(&self.state(), self.attempt)?)
     }

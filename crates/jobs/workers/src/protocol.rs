@@ -21,7 +21,7 @@ pub(crate) const MAX_REQUEST_BYTES: usize = 2 * domain::limits::MAX_COMMAND_BYTE
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opening {
     pub purpose: Purpose,
-    /// The worker's process, from version 2 of the protocol on.
+    /// The worker's process. None if the sender only asks about the worker's identity.
     pub boot: SinceFormat<4, Option<BootId>>,
 }
 
@@ -115,22 +115,10 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn from_link_version(version: u16) -> Self {
         match version {
-            ..=1 => Self { release: Release::THIRD, format: 3 },
-            2 => Self { release: Release::FOURTH, format: 4 },
+            ..=2 => Self { release: Release::FOURTH, format: 4 },
             3 => Self { release: Release::FIFTH, format: 5 },
             4.. => Self { release: Release::SIXTH, format: 6 },
         }
-    }
-
-    /// Refuses a worker that is too old for a cluster of the agreed release.
-    pub(crate) fn check(self, agreed: Release) -> Result<(), LinkRefusal> {
-        let own = self.release;
-        if own >= agreed.oldest_worker() {
-            return Ok(());
-        }
-        Err(LinkRefusal::Unavailable(format!(
-            "this cluster uses release {agreed}, but this worker has release {own}; start release {agreed} or a later one"
-        )))
     }
 
     /// Runs `encode`, which then writes only the fields that the worker knows.
@@ -189,11 +177,5 @@ mod tests {
         assert_eq!(sent(2)?, without_versions);
         assert_eq!(codec::encode(&secrets)?, whole);
         Ok(())
-    }
-
-    #[test]
-    fn older_worker_is_admitted_from_the_fourth_release_on() {
-        let is_admitted = |version| Reader::from_link_version(version).check(Release::FIFTH).is_ok();
-        assert_eq!([1, 2, 3].map(is_admitted), [false, true, true]);
     }
 }

@@ -115,7 +115,7 @@ impl ClusterStorage {
 
         let attempt = state.attempts.get(&report.attempt)?;
         let already_has_outcome = attempt.outcome.is_some();
-        if already_has_outcome || !state.replicates_blobs() {
+        if already_has_outcome {
             return None;
         }
 

@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::buckets::Bucket;
 use cluster_state::ClusterState;
-use domain::{Blob, Capability, CopyLocation, NodeId, settings};
+use domain::{Blob, CopyLocation, NodeId, settings};
 use parking_lot::Mutex;
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
@@ -177,8 +177,7 @@ impl ClusterStorage {
     }
 
     fn has_clusters_bucket(&self, state: &ClusterState) -> bool {
-        self.parts.bucket.is_some()
-            && (!state.release.has(Capability::ClusterSettings) || self.uses_agreed_bucket(state))
+        self.parts.bucket.is_some() && self.uses_agreed_bucket(state)
     }
 
     /// Returns how long the report of a finished attempt waits for its output to be replicated.

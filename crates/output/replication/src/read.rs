@@ -135,20 +135,7 @@ impl ClusterStorage {
             CopyLocation::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
             CopyLocation::Node(node) => node,
         };
-        if self.parts.replica.state().replicates_blobs() {
-            return Ok(self
-                .ask(node, BulkRequest::Range { blob, start: range.start, end: range.end })
-                .await?);
-        }
-        // Nodes of release 0.1 serve only whole blobs.
-        let whole = self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?;
-        let mut offset = 0;
-        let cut = whole.map_ok(move |piece| {
-            let part = storage::blobs::slice_to_range(&piece, offset, &range);
-            offset += piece.len() as u64;
-            part
-        });
-        Ok(cut.boxed())
+        Ok(self.ask(node, BulkRequest::Range { blob, start: range.start, end: range.end }).await?)
     }
 
     /// Waits until the cluster has a leader. Returns false if it has one already.

@@ -211,13 +211,7 @@ fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
         in_job: "/w".into(),
     };
     let secrets = vec![("PASSWORD".to_owned(), "hunter2".to_owned())];
-    let listening = FilterSettings {
-        secrets,
-        directories: vec![shared],
-        remote: None,
-        release: domain::Release::THIRD,
-        debug: false,
-    };
+    let listening = FilterSettings { secrets, directories: vec![shared], remote: None, debug: false };
     let mut events = Vec::new();
     for frames in [vec![started(), out("::add-matcher::m.json\n")], vec![out("E it is hun"), out("ter2\n")]] {
         let mut copier =

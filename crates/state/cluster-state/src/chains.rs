@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use domain::{Capability, Delivery, EventKind, NewDefault, Repo, Run, RunId};
+use domain::{Delivery, EventKind, NewDefault, Repo, Run, RunId};
 
 use crate::ClusterState;
 
@@ -25,7 +25,7 @@ impl ClusterState {
         let event = &delivery.event;
         let at = delivery.accepted_at;
         // Release 0.4 has ignored the events of an App in every edition, so a workflow may rely on that.
-        let is_of_app = self.release.has(Capability::EventOrigins) && event.sender.ends_with("[bot]");
+        let is_of_app = event.sender.ends_with("[bot]");
         let repo = self
             .repos
             .get(&delivery.repo)

@@ -39,8 +39,6 @@ capabilities! {
         FullEvents,
         /// The state records why a job was skipped or did not succeed.
         JobReasons,
-        /// Nodes announce which keys for secrets they have.
-        KeyAnnouncements,
         /// Rules send notifications about failed and recovered workflows.
         Notifications,
         /// Nodes announce their properties, and jobs have requirements and an image hint.
@@ -61,14 +59,8 @@ capabilities! {
         WorkflowTriggers,
     }
     THIRD {
-        /// Attempts report their times and test results.
-        AttemptDetails,
         /// Changes and refusals enter the audit log.
         AuditLog,
-        /// Peers answer requests for their health.
-        Checkups,
-        /// The cluster agrees on one value of each shared setting.
-        ClusterSettings,
         /// Connections to forges enable repositories and sign people in.
         Connections,
         /// The state records each repository's last webhook, fetch and commit status.
@@ -79,16 +71,12 @@ capabilities! {
         GitHubRunIds,
         /// A token can be limited to some repositories.
         Grants,
-        /// Jobs can get identity tokens.
-        IdentityTokens,
         /// Runs may have more jobs and larger specifications.
         LargeRuns,
         /// The policy sets the sizes of jobs, the labels that no node has, and who may use a pool.
         MachinePolicy,
         /// Pools create and remove workers as the demand changes.
         Pools,
-        /// Logs store the workflow commands for problem matchers, `set-env` and `add-path`.
-        ProblemMatchers,
         /// A push that was found without its webhook does not run again when the webhook arrives.
         RecoveredPushes,
         /// Notification rules can belong to a repository, and send to chat services.
@@ -99,32 +87,18 @@ capabilities! {
         RerunFamilies,
         /// Removing a token also removes its sessions.
         SessionsEndWithToken,
-        /// Jobs reuse set-ups and warm containers.
-        SetupReuse,
-        /// Specifications name set-up steps, test reports and actions that are read when their step begins.
-        StepExtensions,
         /// Runs and caches have a trust level, and repositories have settings for trust and checks.
         TrustLevels,
     }
     FOURTH {
         /// The cluster has a default for how long artifacts are kept.
         ArtifactRetention,
-        /// The build cache records what its objects cost to make, and what each attempt took from it.
-        BuildCacheUse,
-        /// Peers and workers tell each other which certificate authorities they trust.
-        CaRotation,
         /// Labels match in any case.
         CaseInsensitiveLabels,
-        /// Closing a pull request ends its runs that wait for approval.
-        ClosedPullRequests,
         /// Nodes compare their clocks, and a jump of time counts towards no deadline.
         ClusterTime,
-        /// Expressions can compute the keys, lists and credentials of containers and services.
-        ComputedContainers,
         /// Forges are told of deployments.
         Deployments,
-        /// Checkups cover certificates, clocks, traces, refused copies and silent workers.
-        DetailedCheckups,
         /// Nodes run jobs on the machines of a driver.
         Drivers,
         /// The cluster and its repositories record their editions.
@@ -137,22 +111,12 @@ capabilities! {
         ForgeDispatches,
         /// Connections track a forge's names and group ids, and renew roles when their groups change.
         ForgeIdentities,
-        /// Workers ask their peer for the forge tokens of jobs.
-        ForgeTokens,
         /// A disabled, archived or moved repository keeps its data, and single workflows can be disabled.
         InactiveRepos,
         /// The state records what makes an attempt less trusted than its run.
         Influences,
-        /// Jobs carry their longest path, and whether the workflow states their retries.
-        JobHints,
-        /// Root on a peer creates a token with one command.
-        LocalTokens,
         /// Pools have a trust level, and only administrators choose the images of jobs.
         MachineTrust,
-        /// A repository can run beside its forge's own CI before it moves.
-        Migrations,
-        /// Finished runs move from the state into blobs.
-        OldRuns,
         /// Each process says who it is, so that a second copy of a node is refused.
         OneProcessPerNode,
         /// People get mail about their failed runs, and reviewers are told of waiting jobs.
@@ -167,20 +131,14 @@ capabilities! {
         RepoRestrictions,
         /// Attempts report what they have used, and the state sums that by workflow and month.
         ResourceUsage,
-        /// Peers report their scheduled backups.
-        ScheduledBackups,
         /// Settings that name a repository follow its owner's rename, and end when it is removed.
         SettingsFollowRepos,
-        /// An aged snapshot of a set-up is built again while jobs still use it.
-        SnapshotRenewal,
         /// The right to open a shell depends on the job's `permissions` and on where its workflow comes from.
         StatedPermissions,
         /// Only an approval releases a job that waits for review, and more people count as its authors.
         StrictReviews,
         /// Commit statuses account for jobs without a node and for broken workflows, and ignore side runs.
         StrictStatuses,
-        /// One command starts any rerun, and one stores or deletes a secret or variable of any scope.
-        UnifiedCommands,
     }
     FIFTH {
         /// Audit records say which settings have changed, and maintainers change more options of a repository.

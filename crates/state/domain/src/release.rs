@@ -27,6 +27,10 @@ impl Release {
     pub const FIFTH: Self = Self { major: 0, minor: 5 };
     pub const SIXTH: Self = Self { major: 0, minor: 6 };
 
+    /// A node does no work until its cluster has agreed on this release or a later one. So outside the state
+    /// machine, code uses this release's capabilities without asking (docs/adr/0080).
+    pub const OLDEST_SUPPORTED: Self = Self::FOURTH;
+
     /// Returns the release of this build.
     #[must_use]
     pub fn current() -> Self {
@@ -42,6 +46,12 @@ impl Release {
             (Some(Ok(major)), Some(Ok(minor))) => Self { major, minor },
             _ => Self::FIRST,
         }
+    }
+
+    /// Returns whether this build works in a cluster that has agreed on this release.
+    #[must_use]
+    pub fn is_supported(self) -> bool {
+        self >= Self::OLDEST_SUPPORTED
     }
 
     /// Returns the earliest release that a worker may have in a cluster that has agreed on this one. A worker of 0.3

@@ -1,66 +1,135 @@
-//! A command that has replaced others means the same in its released form.
+//! A released command means the same as the command that has replaced it.
 
 use cluster_state::{RerunScope, ValueScope};
-use domain::{Release, RepoId, RerunOptions, RunId, Sealed, SecretLimits};
+use domain::{RepoId, RerunOptions, RunId, Sealed, SecretLimits};
 use state_machine::internals::in_current_form;
-use state_machine::{Command, DeleteSecret, DeleteVariable, Rerun, StartRerun, StoreSecret, StoreVariable};
+use state_machine::{
+    Command, DeleteSecret, DeleteVariable, PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret,
+    PutPrefixSecret, PutPrefixVariable, PutSecret, PutVariable, RemoveEnvironmentSecret,
+    RemoveEnvironmentVariable, RemovePrefixSecret, RemovePrefixVariable, RemoveSecret, RemoveVariable, Rerun,
+    RerunDebug, RerunFresh, RerunFromForge, RerunJobs, StartRerun, StoreSecret, StoreVariable,
+};
 
-/// Checks that release 0.3 can read the released form of a command, and that it translates back to the command.
-fn assert_same_meaning<C: Clone + Into<Command>>(command: C, for_release: fn(C, Release) -> Command) {
-    let released = for_release(command.clone(), Release::THIRD);
-    assert!(released.since() <= Release::THIRD, "{released:?}");
-    assert_eq!(*in_current_form(&released), command.into());
+const REPO: RepoId = RepoId(1);
+const NAME: &str = "A";
+const PREFIX: &str = "acme/";
+const ENVIRONMENT: &str = "Live";
+
+fn assert_same_meaning(released: impl Into<Command>, current: impl Into<Command>) {
+    assert_eq!(*in_current_form(&released.into()), current.into());
+}
+
+fn of_prefix() -> ValueScope {
+    ValueScope::Prefix(PREFIX.into())
+}
+
+fn of_environment() -> ValueScope {
+    ValueScope::Environment(REPO, ENVIRONMENT.into())
 }
 
 #[test]
-fn every_rerun_means_the_same_in_its_released_form() {
-    let plain = StartRerun::from(Rerun { id: RunId(2), of: RunId(1), sender: "ada".into(), key: "k".into() });
+fn released_reruns_keep_their_scope_and_options() {
+    let rerun = || Rerun { id: RunId(2), of: RunId(1), sender: "ada".into(), key: "k".into() };
+    let start = |scope, is_fresh, debug_seconds| StartRerun {
+        id: RunId(2),
+        of: RunId(1),
+        scope,
+        options: RerunOptions { is_fresh, debug_seconds },
+        sender: "ada".into(),
+        is_from_forge: false,
+        key: "k".into(),
+    };
+
+    assert_same_meaning(rerun(), start(None, false, None));
+    let Rerun { id, of, sender, key } = rerun();
+    let jobs = RerunJobs { id, of, scope: RerunScope::Failed, sender, key };
+    assert_same_meaning(jobs, start(Some(RerunScope::Failed), false, None));
+
     for scope in [None, Some(RerunScope::Failed), Some(RerunScope::Job(3))] {
-        let mut all = vec![StartRerun { scope, is_from_forge: true, ..plain.clone() }];
-        for (is_fresh, debug_seconds) in [(false, None), (true, None), (false, Some(9)), (true, Some(9))] {
-            all.push(StartRerun {
-                scope,
-                options: RerunOptions { is_fresh, debug_seconds },
-                ..plain.clone()
-            });
-        }
-        for rerun in all {
-            assert_same_meaning(rerun, StartRerun::for_release);
+        let from_forge = StartRerun { is_from_forge: true, ..start(scope, false, None) };
+        assert_same_meaning(RerunFromForge { rerun: rerun(), scope }, from_forge);
+        assert_same_meaning(RerunFresh { rerun: rerun(), scope }, start(scope, true, None));
+        for is_fresh in [false, true] {
+            let debug = RerunDebug { rerun: rerun(), scope, is_fresh, keep_seconds: 9 };
+            assert_same_meaning(debug, start(scope, is_fresh, Some(9)));
         }
     }
 }
 
 #[test]
-fn every_change_of_a_secret_means_the_same_in_its_released_form() {
-    let value = Some(Sealed([1].into()));
-    let limits = Some(SecretLimits { refs: vec!["main".into()], ..SecretLimits::default() });
-    for scope in [
-        ValueScope::Prefix("acme/".into()),
-        ValueScope::Repo(RepoId(1)),
-        ValueScope::Environment(RepoId(1), "Live".into()),
-    ] {
-        for (value, limits) in [(&value, &None), (&None, &limits), (&value, &limits)] {
-            let store = StoreSecret {
-                scope: scope.clone(),
-                name: "A".into(),
+fn released_changes_of_secrets_keep_their_scope_value_and_limits() {
+    let sealed = || Sealed([1].into());
+    let limits = || SecretLimits { refs: vec!["main".into()], ..SecretLimits::default() };
+    let store = |scope, value, limits| StoreSecret { scope, name: NAME.into(), value, limits };
+
+    let put = PutSecret { repo: REPO, name: NAME.into(), value: sealed() };
+    assert_same_meaning(put, store(ValueScope::Repo(REPO), Some(sealed()), None));
+    let put = PutEnvironmentSecret {
+        repo: REPO,
+        environment: ENVIRONMENT.into(),
+        name: NAME.into(),
+        value: sealed(),
+    };
+    assert_same_meaning(put, store(of_environment(), Some(sealed()), None));
+
+    for (value, limits) in [(Some(sealed()), None), (None, Some(limits())), (Some(sealed()), Some(limits()))]
+    {
+        let put = PutPrefixSecret {
+            prefix: PREFIX.into(),
+            name: NAME.into(),
+            value: value.clone(),
+            limits: limits.clone(),
+        };
+        assert_same_meaning(put, store(of_prefix(), value, limits));
+    }
+    for value in [None, Some(sealed())] {
+        for (environment, scope) in
+            [(None, ValueScope::Repo(REPO)), (Some(ENVIRONMENT.into()), of_environment())]
+        {
+            let put = PutLimitedSecret {
+                repo: REPO,
+                environment,
+                name: NAME.into(),
                 value: value.clone(),
-                limits: limits.clone(),
+                limits: limits(),
             };
-            assert_same_meaning(store, StoreSecret::for_release);
+            assert_same_meaning(put, store(scope, value.clone(), Some(limits())));
         }
-        assert_same_meaning(DeleteSecret { scope, name: "A".into() }, DeleteSecret::for_release);
     }
 }
 
 #[test]
-fn every_change_of_a_variable_means_the_same_in_its_released_form() {
-    for scope in [
-        ValueScope::Prefix("acme/".into()),
-        ValueScope::Repo(RepoId(1)),
-        ValueScope::Environment(RepoId(1), "Live".into()),
-    ] {
-        let store = StoreVariable { scope: scope.clone(), name: "A".into(), value: "1".into() };
-        assert_same_meaning(store, StoreVariable::for_release);
-        assert_same_meaning(DeleteVariable { scope, name: "A".into() }, DeleteVariable::for_release);
-    }
+fn released_removals_of_secrets_keep_their_scope() {
+    let delete = |scope| DeleteSecret { scope, name: NAME.into() };
+
+    assert_same_meaning(RemoveSecret { repo: REPO, name: NAME.into() }, delete(ValueScope::Repo(REPO)));
+    assert_same_meaning(RemovePrefixSecret { prefix: PREFIX.into(), name: NAME.into() }, delete(of_prefix()));
+    let remove = RemoveEnvironmentSecret { repo: REPO, environment: ENVIRONMENT.into(), name: NAME.into() };
+    assert_same_meaning(remove, delete(of_environment()));
+}
+
+#[test]
+fn released_changes_of_variables_keep_their_scope() {
+    let store = |scope| StoreVariable { scope, name: NAME.into(), value: "1".into() };
+    let delete = |scope| DeleteVariable { scope, name: NAME.into() };
+
+    let put = PutVariable { repo: REPO, name: NAME.into(), value: "1".into() };
+    assert_same_meaning(put, store(ValueScope::Repo(REPO)));
+    let put = PutPrefixVariable { prefix: PREFIX.into(), name: NAME.into(), value: "1".into() };
+    assert_same_meaning(put, store(of_prefix()));
+    let put = PutEnvironmentVariable {
+        repo: REPO,
+        environment: ENVIRONMENT.into(),
+        name: NAME.into(),
+        value: "1".into(),
+    };
+    assert_same_meaning(put, store(of_environment()));
+
+    assert_same_meaning(RemoveVariable { repo: REPO, name: NAME.into() }, delete(ValueScope::Repo(REPO)));
+    assert_same_meaning(
+        RemovePrefixVariable { prefix: PREFIX.into(), name: NAME.into() },
+        delete(of_prefix()),
+    );
+    let remove = RemoveEnvironmentVariable { repo: REPO, environment: ENVIRONMENT.into(), name: NAME.into() };
+    assert_same_meaning(remove, delete(of_environment()));
 }

@@ -56,6 +56,16 @@ fn plan(workers: usize) -> Plan {
 /// certificates are valid and nothing has expired. The nodes have no slots, so that the stored jobs do not
 /// run.
 pub async fn open(dir: tempfile::TempDir, at: u64, token: &str) -> Cluster {
+    let mut cluster = stopped(dir, at, token).await;
+    cluster.start_all();
+    cluster.settled().await;
+    until_registered(&cluster).await;
+    at_rest(&cluster).await;
+    cluster
+}
+
+/// Like [`open`], but starts no node.
+pub async fn stopped(dir: tempfile::TempDir, at: u64, token: &str) -> Cluster {
     // Clusters before release 0.3 have no worker.
     let workers = usize::from(dir.path().join("node-4").exists());
     let mut cluster = Cluster::create_stopped(&plan(workers), dir, Network::KEPT).await;
@@ -63,9 +73,7 @@ pub async fn open(dir: tempfile::TempDir, at: u64, token: &str) -> Cluster {
     for node in &mut cluster.nodes {
         node.environment.push(("TROUPE_NODE__SLOTS", "0".into()));
     }
-    begin(&mut cluster, at).await;
-    until_registered(&cluster).await;
-    at_rest(&cluster).await;
+    set_clocks(&cluster, at);
     cluster
 }
 
@@ -77,16 +85,16 @@ pub async fn go_on(cluster: &mut Cluster, at: u64) {
         let labels = format!("[linux, later, {}]", node.name);
         node.environment = vec![("TROUPE_NODE__SLOTS", "64".into()), ("TROUPE_NODE__LABELS", labels.into())];
     }
-    begin(cluster, at).await;
+    set_clocks(cluster, at);
+    cluster.start_all();
+    cluster.settled().await;
 }
 
-async fn begin(cluster: &mut Cluster, at: u64) {
+fn set_clocks(cluster: &Cluster, at: u64) {
     let ahead = at as i64 - now_millis() as i64;
     for node in &cluster.nodes {
         node.shim.as_ref().expect("planned with a shim").clock_is_ahead(ahead);
     }
-    cluster.start_all();
-    cluster.settled().await;
 }
 
 /// Waits until each node has registered anew, which shows in its slots.

@@ -32,7 +32,7 @@ pub(super) async fn expansion_command(
         payload: event.payload.clone(),
         runs,
         reason,
-        triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
+        triggers: triggers.clone(),
         finding: move_finding(state, workflows, *is_late).into(),
         numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),

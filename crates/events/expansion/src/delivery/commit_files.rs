@@ -78,11 +78,6 @@ impl CommitFiles {
             || read.values().flatten().any(|bytes| contains_word(bytes, word))
     }
 
-    /// A leader of release 0.2 cannot decide a locked job. Events are verified once all nodes have 0.3.
-    fn may_read(&self, path: &str) -> bool {
-        path != workflow::LOCK_PATH || self.event.verified.is_some()
-    }
-
     fn list_changed_paths(&self, range: &FilterRange) -> Option<Vec<String>> {
         let event = &self.event;
         let found = self.runtime.block_on(async {
@@ -116,7 +111,7 @@ impl Repository for CommitFiles {
 
 impl workflow::model::Files for CommitFiles {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        let path = local_directory(uses).filter(|path| self.may_read(path))?;
+        let path = local_directory(uses)?;
         if let Some((_, bytes)) = self.workflow_files.iter().find(|(known, _)| *known == path) {
             return Some(bytes.clone());
         }
@@ -150,7 +145,7 @@ impl workflow::model::Files for CommitFiles {
         if source.is_own_repository() {
             return self.file(&format!("./{path}"));
         }
-        self.may_read(path).then(|| self.pins.file(source, path))?
+        self.pins.file(source, path)
     }
 }
 

@@ -2,7 +2,7 @@
 //! temporary, and is otherwise closed with a reason.
 
 use common::error::ErrorMessage;
-use domain::{Delivery, Event, EventKind, NewRun, Release, Timestamp};
+use domain::{Delivery, Event, EventKind, NewRun, Timestamp};
 use git::Error;
 use workflow::contexts;
 
@@ -166,7 +166,7 @@ pub(super) fn is_closed(event: &Event) -> bool {
 
 /// Builds a failed run that tells the user why no workflow could run.
 pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
-    let id = workflow::RunIdsAndEncoding::run_id(&mut RunFactory { release: Release::FIRST });
+    let id = workflow::RunIdsAndEncoding::run_id(&mut RunFactory);
     NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))
 }
 

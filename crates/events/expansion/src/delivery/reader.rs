@@ -116,10 +116,8 @@ impl DeliveryReader<'_> {
         self.add_head_commit(&mut event).await?;
         let origin = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = self.mirrors.default_branch(self.delivery.repo).await?;
-        if self.state.release.has(Capability::TrustLevels) {
-            let facts = self.verify(&event, &origin, &default_ref).await?;
-            event.verified = Some(Arc::new(facts)).into();
-        }
+        let facts = self.verify(&event, &origin, &default_ref).await?;
+        event.verified = Some(Arc::new(facts)).into();
 
         // Read the files.
         let loaded = match self.load_files(&origin.commit).await {

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{
-    Capability, Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, StoredMode, Triggers,
-};
+use domain::{Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, StoredMode, Triggers};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
@@ -172,9 +170,12 @@ impl WorkflowSet {
     /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
         let mut task = Expand { release: state.release, ..self.task.clone() };
-        let counted = self.task.files.iter().filter(|_| state.release.has(Capability::WorkflowRunNumbers));
-        task.facts.run_numbers =
-            counted.map(|(path, _)| (path.clone(), state.next_workflow_run_number(repo, path))).collect();
+        task.facts.run_numbers = self
+            .task
+            .files
+            .iter()
+            .map(|(path, _)| (path.clone(), state.next_workflow_run_number(repo, path)))
+            .collect();
         task.facts.run_number = next_run_number(state, repo);
         task
     }

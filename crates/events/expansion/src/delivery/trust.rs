@@ -44,15 +44,14 @@ pub(super) async fn verify(
         Some(cause) => cause.status_commit().to_owned(),
         None => pull_request_head(mirrors, event, source).await?,
     };
-    let is_recorded = state.release.has(Capability::EventOrigins);
     Ok(VerifiedFacts {
         level,
         is_protected,
         default_ref,
         pull_request_head,
         pull_request: pull_request(event),
-        has_conflict: (has_conflict && is_recorded).into(),
-        sender_id: if is_recorded { sender_id(event) } else { String::new() }.into(),
+        has_conflict: has_conflict.into(),
+        sender_id: sender_id(event).into(),
         chain_length: Default::default(),
         workflow_commit: Default::default(),
         has_committed_actions: Default::default(),

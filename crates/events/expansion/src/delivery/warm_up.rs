@@ -46,7 +46,7 @@ fn pull_request(event: &Event, repository: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use domain::WarmUpWork::{Job, Setup};
-    use domain::{Condition, JobForm, Release, WarmUp, WarmUpWork};
+    use domain::{Condition, JobForm, WarmUp, WarmUpWork};
     use workflow::{ExpansionInput, NoFiles};
 
     use super::*;
@@ -78,7 +78,7 @@ mod tests {
             changed: &changed,
         };
         let file = ("ci.yml".to_owned(), text.into_bytes());
-        let runs = workflow::expand(&[file], &input, &mut RunFactory { release: Release::FIFTH });
+        let runs = workflow::expand(&[file], &input, &mut RunFactory);
         runs[0]
             .jobs
             .iter()

@@ -127,33 +127,14 @@ impl Task for Expand {
             on_invalid: &|path| invalid.borrow_mut().push(path.to_owned()),
         };
 
-        let runs = workflow::expand_with_hooks(files, hooks, &input, &mut RunFactory { release: *release });
+        let runs = workflow::expand_with_hooks(files, hooks, &input, &mut RunFactory);
         Expanded {
-            runs: runs
-                .into_iter()
-                .map(|run| fail_if_too_large(run, *release).for_release(*release))
-                .collect(),
+            runs: runs.into_iter().map(|run| run.for_release(*release)).collect(),
             listeners: listeners.take(),
             filtered: filtered.take(),
             invalid: invalid.take(),
         }
     }
-}
-
-/// Applies the lower size limit that holds until all nodes run release 0.3. An oversized run fails by itself, so
-/// that it does not make the whole delivery's command too large.
-fn fail_if_too_large(run: NewRun, release: Release) -> NewRun {
-    let limit = domain::limits::spec_bytes(release);
-    let bytes: usize = run.specs.iter().map(|spec| spec.0.len()).sum();
-    if bytes <= limit {
-        return run;
-    }
-
-    let why = format!(
-        "{}: the run takes {bytes} bytes, the limit is {limit} until all nodes have release 0.3",
-        run.path
-    );
-    NewRun::failed(run.id, run.path, why)
 }
 
 /// Extracts the triggers and schedules from a branch's workflow files.
@@ -230,7 +211,7 @@ impl Task for Decide {
             before: &upstream,
             needs: &needs_context,
         };
-        workflow::decide(&input, &RunFactory { release: *release }).for_release(*release)
+        workflow::decide(&input, &RunFactory).for_release(*release)
     }
 }
 

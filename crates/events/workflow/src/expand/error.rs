@@ -1,6 +1,6 @@
 //! Why a workflow gives no run, or a run that has failed from the start.
 
-use domain::{Release, limits};
+use domain::limits;
 
 use crate::diagnostic::Diagnostic;
 use crate::expression;
@@ -71,13 +71,6 @@ pub struct NoSuchWorkflow {
 /// Why a specification cannot be stored in the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
-    #[error("{features} need release {needed} on every node")]
-    NeedsRelease { features: &'static str, needed: Release },
-    #[error(
-        "there is no action.yml in {path:?} at this commit, and reading it from the workspace needs release \
-         {needed} on every node"
-    )]
-    WorkspaceActionNeedsRelease { path: String, needed: Release },
     /// The caller chooses the encoding, so this crate does not know the type of its error.
     #[error(transparent)]
     Encoder(Box<dyn std::error::Error + Send + Sync>),

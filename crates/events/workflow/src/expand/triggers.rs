@@ -151,6 +151,5 @@ mod tests {
             (&*to.name, &*to.description, to.required, &*to.options.concat()),
             ("to", "Where", true, "ab")
         );
-        assert!(found.for_release(domain::Release::FIRST).workflows.is_empty());
     }
 }

@@ -35,7 +35,7 @@ pub struct MemberFacts {
     pub answers: bool,
     /// Why the member refuses Raft connections from this node, if it does.
     pub refusal: Option<String>,
-    /// `None` if the member sent no checkup, for example because it runs an older release.
+    /// `None` if the member sent no checkup, for example because it has just started.
     pub checkup: Option<Checkup>,
 }
 

@@ -8,7 +8,7 @@ use actors::checkup::{CaStatus, Checkup, TaskReport, TraceStatus, WorkerTroubles
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
 use common::tasks::TaskBoard;
-use domain::{Capability, LogIndex, NodeId, Release, Timestamp};
+use domain::{Capability, LogIndex, NodeId, Timestamp};
 use futures::future::join_all;
 use raft_store::{Leadership, Member, Role, Store};
 use replication::ClusterStorage;
@@ -47,16 +47,15 @@ impl LocalNode {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
-        // Peers of an earlier release cannot read the later fields.
-        let has_details = self.store.state().release.has(Capability::DetailedCheckups);
+        // Peers of an earlier release cannot read the tasks.
         let has_tasks = self.store.state().release.has(Capability::TaskReports);
         Checkup {
             workers,
             tasks: if has_tasks { TaskReport::list(&self.tasks, clock::now()) } else { Vec::new() }.into(),
-            ca: has_details.then(|| CaStatus::from_identity(&self.identity)).into(),
-            refused_copies: if has_details { self.store.refused_copies() } else { Vec::new() }.into(),
-            clock_error_millis: if has_details { self.store.clock().error_millis() } else { 0 }.into(),
-            traces: self.traces.as_ref().filter(|_| has_details).map(|status| status.borrow().clone()).into(),
+            ca: Some(CaStatus::from_identity(&self.identity)).into(),
+            refused_copies: self.store.refused_copies().into(),
+            clock_error_millis: self.store.clock().error_millis().into(),
+            traces: self.traces.as_ref().map(|status| status.borrow().clone()).into(),
             obstacles: self.fitness.report(self.store.state().release),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -183,10 +182,16 @@ impl Monitor {
         report
     }
 
-    /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader since.
+    /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader since, or if the
+    /// release has risen.
     pub async fn recent_report(&self) -> Arc<Report> {
+        let release = self.own.store.state().release;
         match self.last() {
-            Some(last) if last.facts.has_leader == self.has_leader() => last,
+            Some(last)
+                if last.facts.has_leader == self.has_leader() && last.facts.state.release == release =>
+            {
+                last
+            }
             _ => self.fresh_report().await,
         }
     }
@@ -283,17 +288,13 @@ impl Monitor {
     }
 
     async fn fetch_member_facts(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
-        let release = self.own.store.state().nodes.get(&id).map(|node| Release::from_version(&node.version));
-        let is_older =
-            id != self.own.node && release.is_none_or(|release| !release.has(Capability::Checkups));
-        let request = if is_older { Request::Ping } else { Request::Checkup };
-        let (answers, mut checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {
-            Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),
-            // The node is reachable but gave no checkup: it is busy, has just started, or runs an older
-            // release.
-            Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),
-            Ok(Err(_)) | Err(_) => (false, None),
-        };
+        let (answers, mut checkup) =
+            match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, Request::Checkup)).await {
+                Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),
+                // The node is reachable but gave no checkup: it is busy, or has just started.
+                Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),
+                Ok(Err(_)) | Err(_) => (false, None),
+            };
         // Checkups have no tasks until all peers can read them, but a node always knows its own.
         if let Some(own) = checkup.as_mut().filter(|_| id == self.own.node) {
             own.tasks = TaskReport::list(&self.own.tasks, clock::now()).into();

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
+use cluster_state::UnsupportedRelease;
 use common::text::relative;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use domain::settings::Difference;
-use domain::{Capability, LogIndex, NodeId, Release, Timestamp};
+use domain::{LogIndex, NodeId, Timestamp};
 
 use super::assessment::Severity::{Critical, Notice, Warning};
 use super::assessment::{Facts, Finding, MemberFacts, join_names};
@@ -252,19 +253,15 @@ pub(super) fn state(facts: &Facts) -> Vec<Finding> {
 }
 
 pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
-    let is_older = |member: &MemberFacts| {
-        facts
-            .state
-            .nodes
-            .get(&member.id)
-            .is_some_and(|node| !Release::from_version(&node.version).has(Capability::Checkups))
-    };
-    let older = finding_for(&names(facts, is_older), |nodes| {
-        let problem = format!(
-            "an earlier release runs on {nodes}, so settings are not compared, and upgraded nodes delete no old runs"
-        );
-        Finding::new(Notice, problem, "finish the upgrade")
-    });
+    // A node that has not got the state yet knows nothing about the agreement.
+    if facts.state.cluster.is_some()
+        && let Err(unsupported) = facts.state.check_supported_release()
+    {
+        let nodes = Vec::from_iter(unsupported.awaited.iter().map(String::as_str));
+        let finding = Finding::new(Critical, unsupported.to_string(), UnsupportedRelease::ADVICE);
+        return vec![finding.with_nodes(&nodes)];
+    }
+
     let behind = facts.state.nodes.iter().filter(|(_, node)| facts.state.older_release_of(node).is_some());
     let behind = finding_for(&Vec::from_iter(behind.map(|(_, node)| node.name.as_str())), |nodes| {
         let release = facts.state.release;
@@ -289,5 +286,5 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             format!("an earlier release runs on {nodes}, so the cluster stays on release {release}");
         Finding::new(Notice, problem, "upgrade or remove these nodes")
     });
-    older.into_iter().chain(awaited).take(1).chain(unregistered).chain(behind).collect()
+    awaited.into_iter().chain(unregistered).chain(behind).collect()
 }

@@ -2,7 +2,6 @@
 
 use actors::checkup::TraceFailure;
 use common::text::relative;
-use domain::Capability;
 
 use super::assessment::Severity::{Notice, Warning};
 use super::assessment::{Facts, Finding};
@@ -24,9 +23,7 @@ pub(super) fn traces(facts: &Facts) -> Vec<Finding> {
 }
 
 fn peers_without_export(facts: &Facts) -> Option<Finding> {
-    if !facts.state.release.has(Capability::DetailedCheckups)
-        || checkups(facts).all(|(_, checkup)| checkup.traces.is_none())
-    {
+    if checkups(facts).all(|(_, checkup)| checkup.traces.is_none()) {
         return None;
     }
     let without = checkups(facts).filter(|(_, checkup)| checkup.traces.is_none());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_state::ClusterState;
 use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
-use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
+use domain::{CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
 use forge::Forge;
 
 use super::assessment::Severity::{Critical, Notice, Warning};
@@ -190,5 +190,5 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
             "`--separate-volumes true`",
         ),
     ];
-    notices.into_iter().flatten().filter(|_| facts.state.release.has(Capability::TrustLevels)).collect()
+    notices.into_iter().flatten().collect()
 }

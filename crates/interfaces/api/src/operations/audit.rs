@@ -143,7 +143,8 @@ pub(crate) async fn record_denial(
     }
 }
 
-/// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
+/// Records what the caller did without changing the state. Does nothing in a cluster without an audit log,
+/// so that a backup can be taken while an upgrade from such a release is held up.
 pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
     if api.queries(None).release().has(Capability::AuditLog) {
         api.store.on_behalf_of(&caller.bearer).propose(command.into()).await.or_problem()?;
@@ -154,8 +155,7 @@ pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) ->
 pub(super) async fn record_sign_in(api: &Api, command: RecordRefusedSignIn) {
     static RECORDED: RefusalCounter = RefusalCounter::new();
     tracing::info!(address = ?command.address, why = command.refusal, "refused a sign-in");
-    if api.queries(None).release().has(Capability::AuditLog)
-        && RECORDED.try_count()
+    if RECORDED.try_count()
         && let Err(error) = api.store.propose(command.into()).await
     {
         tracing::info!(%error, "cannot write a refused sign-in to the audit log");

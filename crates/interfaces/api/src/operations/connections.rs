@@ -34,7 +34,6 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     domain::check_connection_name(&name)?;
     let input = call.body().await?;
     call.api.store.linearizable().await.or_problem()?;
-    super::repos::wait_for_agreed_release(call).await;
     let before = call.queries().connection(&name).cloned();
     let server = prepare(call.api, &name, input, before.as_ref(), true).await?;
     let warnings = warnings(call.api, &call.queries(), &server).await;

@@ -1,6 +1,6 @@
 //! Shows the editions of the cluster and its repositories, and switches them.
 
-use domain::{Capability, Edition, names};
+use domain::{Edition, names};
 
 use crate::call::Call;
 use crate::dto::{self, EditionChangesView, EditionSwitchView, EditionsView};
@@ -26,7 +26,7 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
     call.api.store.linearizable().await.or_problem()?;
     let queries = call.queries();
     let to = to.unwrap_or(Edition::newest_in(queries.release()));
-    let needed = to.release().max(Capability::Editions.release());
+    let needed = to.release();
     if queries.release() < needed {
         let why = format!(
             "cannot switch to edition {to} until every node runs release {needed}; see `troupe nodes`"

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{Inactivity, ValueScope};
-use domain::{Capability, PersonId, Reply, RepoName, Right, Shadow, Subject};
+use domain::{PersonId, Reply, RepoName, Right, Shadow, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 
@@ -189,10 +189,6 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
     let name = values.get("repo");
     if call.queries().repo_link(repo).is_none_or(|link| &*link.connection != connection) {
         return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
-    }
-    if !call.queries().release().has(Capability::InactiveRepos) {
-        let why = "until all nodes run release 0.4, this would delete its secrets and settings; finish the upgrade first";
-        return Err(Problem::new(Code::Conflict, why));
     }
     call.commit(state_machine::DisableRepo { repo }.into()).await?;
     let mut warnings = Vec::from_iter(remove_webhook(call, connection, repo, name).await);

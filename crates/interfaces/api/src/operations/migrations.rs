@@ -1,6 +1,6 @@
 //! Plans and makes the move of a repository from its forge's own Actions.
 
-use domain::{Capability, ConnectionKind, RepoId, Shadow};
+use domain::{ConnectionKind, RepoId, Shadow};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 use state_machine::SetShadow;
@@ -49,9 +49,6 @@ struct Migration<'a, 'b> {
 impl<'a, 'b> Migration<'a, 'b> {
     async fn open(call: &'a Context<'b>) -> Result<Self, Problem> {
         let (server, repo) = open_repo(call).await?;
-        if !call.queries().release().has(Capability::Migrations) {
-            return Err(Problem::new(Code::Conflict, "cannot migrate until all nodes run release 0.4"));
-        }
         let token = server.token_for(&repo.full_name).await.or_problem()?;
         let facts = Facts::read(call.api, &server, server.api(&token).or_problem()?, &repo).await?;
         Ok(Self { call, server, repo, facts })

@@ -53,6 +53,7 @@ async fn ready(api: &Api, _: &mut Request) -> Result<Readiness, Problem> {
     if api.store.live_leader().is_none() || api.queries(None).cluster_id().is_none() {
         return Err(Problem::new(Code::Unavailable, "this node does not know a leader"));
     }
+    api.check_supported_release()?;
     if let Some(trouble) = api.actors.worst_problem() {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
     }

@@ -2,17 +2,14 @@
 
 use clock::now;
 use cluster_state::Denial;
-use domain::{Capability, NewJob, RepoId, RepoName, Subject};
-use raft_store::ProposeError;
+use domain::{RepoName, Subject};
 
 use super::runs::new_run;
 use crate::call::Call;
-use crate::context::Context;
 use crate::dto::{PlanView, QueueView, WhyView};
 use crate::endpoint::endpoint;
 use crate::page::parse_limit;
-use crate::problem::{Code, IntoProblem as _, Problem};
-use crate::query::Queries;
+use crate::problem::{Code, Problem};
 pub use api_model::operations::queue::{ExplainJob, GetQueue, PlanJob};
 
 endpoint!(GetQueue => get_queue);
@@ -42,24 +39,8 @@ async fn plan_job(call: &mut Call<'_, PlanJob>) -> Result<PlanView, Problem> {
     if !queries.can_see(Subject::owner(repo)) {
         return Err(Problem::new(Code::Forbidden, Denial::NoAdHocJobs.to_string()));
     }
-    let refusal = check_accepted(call, &queries, repo, &job).err().map(|problem| problem.detail);
+    let accepted = call.api.admit_new_jobs().and_then(|()| queries.check_open_limits(repo, 1));
+    let refusal = accepted.err().map(|problem| problem.detail);
     let absences = call.api.unavailable_nodes().await;
     queries.scan(move |queries| queries.plan_view(repo, &job, now(), absences, refusal)).await
-}
-
-fn check_accepted(
-    call: &Context<'_>,
-    queries: &Queries,
-    repo: Option<RepoId>,
-    job: &NewJob,
-) -> Result<(), Problem> {
-    if job.requirements.is_some() && !queries.release().has(Capability::Placement) {
-        return Err(ProposeError::NotYet {
-            needed: Capability::Placement.release(),
-            release: queries.release(),
-        }
-        .into_problem());
-    }
-    call.api.admit_new_jobs()?;
-    queries.check_open_limits(repo, 1)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ValueScope;
-use domain::{Node, Release, Reply, RepoName};
+use domain::{Reply, RepoName};
 use state_machine::Command;
 
 use super::registration;
@@ -20,7 +20,6 @@ pub use api_model::operations::repos::{
     GetRepo, ListRepos, ListWorkflows, PutRepo, PutVisibility, RemoveRepo, SwitchRepo,
 };
 
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 
 endpoint!(ListRepos => list_repos);
@@ -63,7 +62,6 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     // Catch up first, so that omitted fields keep their latest values. The command is refused if the
     // repository changes between this read and the commit.
     call.api.store.linearizable().await.or_problem()?;
-    wait_for_agreed_release(call).await;
     let (old_id, before) = call.queries().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
     if input.renamed && before.is_none() {
         return Err(Problem::invalid(
@@ -106,21 +104,6 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
             Ok(PutRepoReply { name: name.to_string(), existed, dropped_secrets, replaced })
         }
         other => Err(Problem::unexpected_reply(other)),
-    }
-}
-
-/// Waits briefly until a new cluster has agreed on its release, which happens just after it becomes ready. A
-/// repository registered before that would keep the permissive defaults of release 0.1.
-pub(super) async fn wait_for_agreed_release(call: &Context<'_>) {
-    let is_about_to_agree = || {
-        let queries = call.queries();
-        let is_current =
-            |node: &Node| !node.lost && Release::from_version(&node.version) == Release::current();
-        queries.release() == Release::FIRST && queries.nodes().all(|(_, node)| is_current(node))
-    };
-    let mut applied = call.api.store.applied();
-    if tokio::time::timeout(RELEASE_TIMEOUT, applied.wait_for(|_| !is_about_to_agree())).await.is_err() {
-        tracing::warn!("registering a repository before the cluster has agreed on its release");
     }
 }
 

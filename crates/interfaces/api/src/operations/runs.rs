@@ -7,8 +7,8 @@ use std::time::Duration;
 use clock::now;
 use cluster_state::RerunScope;
 use domain::{
-    Action, Capability, Container, JobSpec, NewJob, NewRun, Reply, RerunOptions, Resources, RunId, SpecBytes,
-    StepSpec, limits,
+    Action, Container, JobSpec, NewJob, NewRun, Reply, RerunOptions, Resources, RunId, SpecBytes, StepSpec,
+    limits,
 };
 use sha2::{Digest, Sha256};
 use state_machine::{Command, StartRerun};
@@ -66,10 +66,7 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Proble
     let mut input: Submit = body.parse()?;
     call.api.check_disk_space()?;
     call.queries().spell_like_policy(&mut input.labels);
-    // Omit the image hint before release 0.2. It only helps the planner, and must not delay the submit until
-    // the cluster is upgraded.
-    let image =
-        workflow::image_hint(&input.image).filter(|_| call.queries().release().has(Capability::Placement));
+    let image = workflow::image_hint(&input.image);
     let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
     let command = Command::from(state_machine::SubmitRun {
@@ -235,8 +232,7 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     };
     let options = RerunOptions { is_fresh, debug_seconds };
     let rerun = StartRerun { id, of, scope, options, sender, is_from_forge: false, key };
-    let command = rerun.for_release(call.queries().release());
-    created_run(call.propose_and_apply(command).await?)
+    created_run(call.propose_and_apply(rerun.into()).await?)
 }
 
 /// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.

@@ -45,8 +45,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     let existed = queries.secret_names(&scope).contains(&name);
     let warnings = queries.scope_warnings(&scope);
     let value = value.map(|value| seal_value(call.api, &queries, &scope, &name, &value)).transpose()?;
-    let command = StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }
-        .for_release(queries.release());
+    let command = StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }.into();
     let explain = |problem| explain_missing(problem, &queries, &scope, &name, Queries::inherited_secrets);
     call.commit(command).await.map_err(explain)?;
     Ok(PutSecretReply { name, existed, warnings })
@@ -76,8 +75,7 @@ endpoint!(RemoveSecret => remove_secret);
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
     let scope = call.value_scope(call.params().environment.text())?;
     let name = setting_name(call.request, "secret")?;
-    let command =
-        DeleteSecret { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());
+    let command = DeleteSecret { scope: scope.clone(), name: name.clone() }.into();
     let explain =
         |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_secrets);
     call.commit(command).await.map_err(explain)?;

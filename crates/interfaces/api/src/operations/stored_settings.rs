@@ -16,7 +16,8 @@ endpoint!(ExportSettings => export_settings);
 async fn export_settings(call: &Call<'_, ExportSettings>) -> Result<SettingsExport, Problem> {
     let names_secrets = call.params().secret_names.is_true()?;
     call.api.store.linearizable().await.or_problem()?;
-    super::repos::wait_for_agreed_release(call).await;
+    // A new cluster has no edition before the agreement.
+    call.api.wait_for_supported_release().await?;
     let mut entries = call.queries().scan(Queries::stored_settings).await??;
     let count = entries.len();
     entries.retain(|key, _| names_secrets || key.kind().topic != Topic::Secret);
@@ -29,7 +30,6 @@ endpoint!(ApplySettings => apply_settings);
 async fn apply_settings(call: &mut Call<'_, ApplySettings>) -> Result<SettingsReport, Problem> {
     let wanted = call.body().await?;
     call.api.store.linearizable().await.or_problem()?;
-    super::repos::wait_for_agreed_release(call).await;
     Box::pin(settings::apply(call, &wanted)).await
 }
 

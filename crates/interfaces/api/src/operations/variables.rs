@@ -28,8 +28,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
     let dto::PutVariable { value } = call.body().await?;
     let existed = call.queries().variable_list(&scope)?.items.iter().any(|known| known.name == name);
     let warnings = call.queries().scope_warnings(&scope);
-    call.commit(StoreVariable { scope, name: name.clone(), value }.for_release(call.queries().release()))
-        .await?;
+    call.commit(StoreVariable { scope, name: name.clone(), value }.into()).await?;
     Ok(PutVariableReply { name, existed, warnings })
 }
 
@@ -38,8 +37,7 @@ endpoint!(RemoveVariable => remove_variable);
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
     let scope = call.value_scope(call.params().environment.text())?;
     let name = setting_name(call.request, "variable")?;
-    let command =
-        DeleteVariable { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());
+    let command = DeleteVariable { scope: scope.clone(), name: name.clone() }.into();
     let explain =
         |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_variable_names);
     call.commit(command).await.map_err(explain)?;

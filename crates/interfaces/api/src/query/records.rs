@@ -2,9 +2,8 @@
 
 use cluster_state::ValueScope;
 use domain::{
-    CacheEntry, CacheId, Capability, ClusterId, Environment, Node, NodeId, NodeName, NodeProperties,
-    NotificationRule, Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId,
-    Triggers,
+    CacheEntry, CacheId, ClusterId, Environment, Node, NodeId, NodeName, NodeProperties, NotificationRule,
+    Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId, Triggers,
 };
 
 use super::Queries;
@@ -41,8 +40,7 @@ impl Queries {
     /// Spells labels as the queue's policy does. Nodes match a label in any case, but its limits need that spelling.
     pub(crate) fn spell_like_policy(&self, labels: &mut [String]) {
         let limited = &self.state.policy().labels;
-        let ignores_case = self.state.release.has(Capability::CaseInsensitiveLabels);
-        for label in labels.iter_mut().filter(|label| ignores_case && !limited.contains_key(label.as_str())) {
+        for label in labels.iter_mut().filter(|label| !limited.contains_key(label.as_str())) {
             if let Some(known) = limited.keys().find(|known| known.eq_ignore_ascii_case(label)) {
                 *label = known.to_string();
             }

@@ -46,7 +46,7 @@ pub async fn download_files(
     files.iter().try_for_each(|(path, _)| folder.safe_path(path).map(drop))?;
     for files in files.chunk_by(|a, b| a.1.name == b.1.name) {
         let mut zip = None;
-        // Nodes of release 0.1 list no modes and serve no zips.
+        // Loose files have no modes, and are fetched one by one.
         if are_whole_artifacts && files[0].1.mode.is_some() {
             let response = request_zip(client, attempt, &files[0].1.name).await?;
             zip = Some(StreamSplitter::new(response.bytes_stream().map_err(io::Error::other).boxed()));

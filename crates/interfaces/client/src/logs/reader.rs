@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use domain::{AttemptId, JobId};
 use reqwest::Response;
-use reqwest::header::CONTENT_TYPE;
 
 use super::selection::LogSelection;
 use super::sink::Sink;
@@ -90,10 +89,8 @@ impl LogReader {
         self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
     }
 
-    /// Writes one response to the sink and advances `offset`. Release 0.1 sends plain text instead of events.
+    /// Writes one response to the sink and advances `offset`.
     async fn write(&self, attempt: AttemptId, response: Response, offset: &mut u64) -> Result<(), Failure> {
-        let kind = response.headers().get(CONTENT_TYPE);
-        let is_text = !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
         let broken = |why: String| Failure::ConnectionBroken {
             addr: self.client.addr().to_owned(),
             source: why.into(),
@@ -101,11 +98,6 @@ impl LogReader {
         let mut stream = response.bytes_stream();
         let mut parser = Parser::default();
         while let Some(bytes) = self.client.next_bytes(&mut stream).await? {
-            if is_text {
-                self.sink.put(attempt, *offset, &bytes)?;
-                *offset += bytes.len() as u64;
-                continue;
-            }
             parser.push(&bytes);
             while let Some(event) = parser.next_event().map_err(|error| self.client.bad_answer(error))? {
                 match event.kind.as_str() {
@@ -115,7 +107,7 @@ impl LogReader {
                 }
             }
         }
-        if is_text { Ok(()) } else { Err(broken("the stream ended too early".to_owned())) }
+        Err(broken("the stream ended too early".to_owned()))
     }
 
     /// Writes the output until the attempt is finished, and returns the finished attempt.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use crate::{Client, Failure, times};
-use api_model::Code;
 use api_model::dto::{JobView, MemberRole, MemberView, NodeView, RunView};
 use api_model::operations::jobs::ListJobs;
 use api_model::operations::members::ListMembers;
@@ -101,14 +100,8 @@ impl Snapshot {
 
 /// Returns the jobs at the front of the queue, and whether more are queued.
 async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
-    match client.get(&GetQueue { limit: Some(MAX_ENTRIES) }).await {
-        // Release 0.1 has no queue endpoint, so fall back to the job list.
-        Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => {
-            fetch_newest_jobs(client, "queued").await
-        }
-        queue => queue
-            .map(|queue| (queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > MAX_ENTRIES)),
-    }
+    let queue = client.get(&GetQueue { limit: Some(MAX_ENTRIES) }).await?;
+    Ok((queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > MAX_ENTRIES))
 }
 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.

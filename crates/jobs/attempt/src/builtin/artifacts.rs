@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Refusal};
+use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Pack, Refusal};
 use replication::IndexError;
 use state_machine::PutArtifact;
 use storage::artifacts::catalog::{self, ListedArtifact};
-use storage::artifacts::{Contents, Error, ProgressCallback, Selection, record_uploads};
+use storage::artifacts::{Error, ProgressCallback, Selection, record_uploads};
 use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -40,12 +40,12 @@ impl Upload {
         self.node.replica.view().artifacts().get(&(self.attempt, self.name.as_str().into())).copied()
     }
 
-    /// Selects files and stores them on this node. Returns the warnings and the stored contents, which are
+    /// Selects files and stores them on this node. Returns the warnings and the stored pack, which is
     /// `None` if no file was selected.
     pub async fn store(
         &self,
         select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
-    ) -> Result<(Vec<String>, Option<Contents>), UploadError> {
+    ) -> Result<(Vec<String>, Option<Pack>), UploadError> {
         let upload = self.clone();
         let cancel = CancellationToken::new();
         let _stop_with_the_step = cancel.clone().drop_guard();
@@ -55,11 +55,8 @@ impl Upload {
                 return Ok((selection.warnings, None));
             }
             upload.check_name()?;
-            let contents = match upload.node.replica.view().replicates_blobs() {
-                true => Contents::Packed(selection.pack(&upload.node.blobs, upload.quota_watcher(cancel))?),
-                false => Contents::Loose(upload.write_loose_files(&selection)?),
-            };
-            Ok((selection.warnings, Some(contents)))
+            let pack = selection.pack(&upload.node.blobs, upload.quota_watcher(cancel))?;
+            Ok((selection.warnings, Some(pack)))
         });
         stored.await?
     }
@@ -112,25 +109,20 @@ impl Upload {
         })
     }
 
-    /// Adds a packed artifact to the index. Returns loose files, which the attempt's report must list.
-    pub async fn add_to_index(&self, contents: Contents) -> Result<Vec<Artifact>, UploadError> {
-        let pack = match contents {
-            Contents::Packed(pack) => Box::new(pack),
-            Contents::Loose(files) => return Ok(files),
-        };
+    pub async fn add_to_index(&self, pack: Pack) -> Result<(), UploadError> {
         let artifact = PutArtifact {
             attempt: self.attempt,
             fence: self.fence,
             node: self.node.options.node,
             name: self.name.as_str().into(),
             upload: self.number,
-            pack,
+            pack: Box::new(pack),
             overwrite: self.overwrite,
             retention_days: self.retention_days,
             quota: self.node.artifacts_quota(),
         };
         match self.node.storage.add_artifact(artifact).await {
-            Ok(()) => Ok(Vec::new()),
+            Ok(()) => Ok(()),
             Err(IndexError::Refused(Refusal::NameTaken { name, owner, .. })) => {
                 Err(UploadError::NameTaken { name, owner })
             }

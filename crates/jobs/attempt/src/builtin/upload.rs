@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{Artifact, BuiltinAction};
+use domain::BuiltinAction;
 use storage::artifacts::catalog::ListedArtifact;
 use storage::artifacts::{Error, Selection, named};
 use storage::traced::spawn_blocking;
@@ -67,7 +67,7 @@ pub(super) async fn run(
     let part =
         Upload { name: named::part_name(&upload.name, ctx.attempt.job.index, ctx.order), ..upload.clone() };
     if let Some(added) = [&upload, &part].into_iter().find(|one| one.indexed_entry().is_some()) {
-        return report_upload(ctx, added, Vec::new()).await;
+        return report_upload(ctx, added).await;
     }
     let stored = match store(ctx, &upload, select().await?).await {
         Err(UploadError::NameTaken { .. }) if version == LAST_APPENDING_VERSION => {
@@ -76,8 +76,8 @@ pub(super) async fn run(
         }
         stored => stored,
     };
-    if let Some(loose) = stored? {
-        return report_upload(ctx, &upload, loose).await;
+    if stored? {
+        return report_upload(ctx, &upload).await;
     }
     let no_files = UploadStepError::NoFiles(paths.to_owned());
     match if_none {
@@ -88,20 +88,19 @@ pub(super) async fn run(
     Ok(BuiltinOutput::default())
 }
 
-/// Stores and indexes the artifact. Returns its loose files, or `None` if no file was selected.
+/// Stores and indexes the artifact. Returns false if no file was selected.
 async fn store(
     ctx: &StepContext,
     upload: &Upload,
     select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
-) -> Result<Option<Vec<Artifact>>, UploadError> {
-    let (warnings, contents) = upload.store(select).await?;
+) -> Result<bool, UploadError> {
+    let (warnings, pack) = upload.store(select).await?;
     for warning in warnings {
         ctx.output.warn(&warning).await;
     }
-    match contents {
-        Some(contents) => upload.add_to_index(contents).await.map(Some),
-        None => Ok(None),
-    }
+    let Some(pack) = pack else { return Ok(false) };
+    upload.add_to_index(pack).await?;
+    Ok(true)
 }
 
 /// Parses `retention-days`. An invalid value only causes a warning, because workflows written for release 0.1
@@ -132,24 +131,18 @@ async fn file_selector(
     })
 }
 
-async fn report_upload(
-    ctx: &StepContext,
-    upload: &Upload,
-    loose: Vec<Artifact>,
-) -> Result<BuiltinOutput, UploadStepError> {
-    let packed =
-        upload.indexed_entry().map(|entry| ListedArtifact::packed(ctx.attempt, &upload.name, &entry));
-    let artifact = packed.or_else(|| ListedArtifact::loose(ctx.attempt, &loose).next());
-    let artifact = artifact.ok_or(UploadStepError::Deleted)?;
+async fn report_upload(ctx: &StepContext, upload: &Upload) -> Result<BuiltinOutput, UploadStepError> {
+    let entry = upload.indexed_entry().ok_or(UploadStepError::Deleted)?;
+    let artifact = ListedArtifact::packed(ctx.attempt, &upload.name, &entry);
     let (files, bytes) = artifact.contents.totals();
     ctx.output.write_line(&format!("Artifact {}: {files} files, {bytes} bytes", artifact.name)).await;
-    let mut outputs = BTreeMap::from([("artifact-id".to_owned(), artifact.id())]);
-    if let Some(entry) = artifact.entry {
-        outputs.insert("artifact-digest".to_owned(), hex::encode(entry.pack.manifest.digest));
-    }
+    let mut outputs = BTreeMap::from([
+        ("artifact-id".to_owned(), artifact.id()),
+        ("artifact-digest".to_owned(), hex::encode(entry.pack.manifest.digest)),
+    ]);
     let public = ctx.node.public_url();
     if !public.is_empty() {
         outputs.insert("artifact-url".to_owned(), format!("{public}/v1/attempts/{}/artifacts", ctx.attempt));
     }
-    Ok(BuiltinOutput { outputs, artifacts: loose, ..BuiltinOutput::default() })
+    Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }

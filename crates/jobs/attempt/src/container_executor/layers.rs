@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use domain::{AttemptId, CacheEntry, Capability, LayerUse, Material, MaterialKind, NewDefault};
+use domain::{AttemptId, CacheEntry, LayerUse, Material, MaterialKind, NewDefault};
 use job_context::contexts;
 use job_protocol::docker_wire::{NEW_LAYERS_FILE, OLD_LAYERS_FILE};
 use parking_lot::Mutex;
@@ -61,8 +61,7 @@ impl LayerCache {
     pub(super) fn new(running: &RunningAttempt) -> Option<Self> {
         let state = running.node.replica.view();
         let attempt = running.task.attempt;
-        let access = contexts::cache_access(&state, attempt.job)
-            .filter(|_| state.release().has(Capability::EngineLayers))?;
+        let access = contexts::cache_access(&state, attempt.job)?;
         let job = state.jobs().get(&attempt.job)?;
         let workflow = &state.runs().get(&attempt.job.run)?.path;
         let prefix = key_prefix(workflow, &job.key);

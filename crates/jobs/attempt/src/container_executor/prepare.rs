@@ -13,8 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::{
-    Capability, Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, TrustLevel,
-    VolumeScope,
+    Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, TrustLevel, VolumeScope,
 };
 use faults::Point;
 use state_machine::MountVolumes;
@@ -190,7 +189,7 @@ async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
         node.record(attempt, material).await.map_err(AttemptError::node)?;
     }
 
-    if names.is_empty() || !node.replica.view().release().has(Capability::Influences) {
+    if names.is_empty() {
         return Ok(());
     }
     let Some(set) = containers.volume_set else { return Ok(()) };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, Capability, JobId, Material, MaterialKind, NewDefault, RepoId, Reuse, RunId, SetupReport,
-    SnapshotKey, Timestamp,
+    CacheEntry, JobId, Material, MaterialKind, NewDefault, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
+    Timestamp,
 };
 use git::Listing;
 use job_context::contexts;
@@ -91,9 +91,7 @@ pub(super) async fn decide(
         }) => {
             image = Some(name);
             running.payoffs.record_snapshot_hit();
-            let is_renewed = is_aged
-                && state.release().has(Capability::SnapshotRenewal)
-                && recent_failure(&state, job).is_none();
+            let is_renewed = is_aged && recent_failure(&state, job).is_none();
             let renewal = builder_id(&state, job).filter(|_| is_renewed).into();
             let report = SetupReport { steps, millis, reuse: Reuse::Hit { builder, run_number, renewal } };
             SetupDecision { report, recording: Some(recording) }

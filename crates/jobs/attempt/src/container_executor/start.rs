@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, Mount};
-use domain::{Capability, NewDefault, Phase};
+use domain::{NewDefault, Phase};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
@@ -202,9 +202,7 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
     }
 
     let state = node.replica.view();
-    // A node of an earlier release would not find a warm container after a restart.
-    let cluster_allows = state.release().has(Capability::SetupReuse);
     let edition_allows =
         inputs.repo.as_ref().is_none_or(|(_, repo)| state.has_default(repo, NewDefault::WarmContainers));
-    cluster_allows && edition_allows && spec.lease.holds()
+    edition_allows && spec.lease.holds()
 }

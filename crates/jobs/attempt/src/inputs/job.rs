@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_state::JobView;
 use domain::{
     Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, JobId, JobSpec, Material, MaterialKind,
-    NewDefault, Release, Repo, RepoId, Resource, RunPurpose, TrustLevel, Variables,
+    NewDefault, Repo, RepoId, Resource, RunPurpose, TrustLevel, Variables,
 };
 use job_context::contexts::{self, JobFacts, Platform, environment, identity_claims};
 use job_context::job_secrets::SecretError;
@@ -423,7 +423,7 @@ impl JobInputs {
 
     /// Returns the settings for scanning the job's output for workflow commands and secrets. Returns `None`
     /// for an ad hoc job.
-    pub(crate) fn log_filter_settings(&self, release: Release) -> Option<FilterSettings> {
+    pub(crate) fn log_filter_settings(&self) -> Option<FilterSettings> {
         let debug = self.keep.is_some() || is_debug_enabled(&self.secrets);
         let named = |(name, value): (&String, &String)| {
             (name.trim_start_matches(PASSED_PREFIX).to_owned(), value.clone())
@@ -435,13 +435,7 @@ impl JobInputs {
         };
         let directories = self.layout.readable.clone();
         let remote = self.layout.remote.clone();
-        self.spec.expressions.then(|| FilterSettings {
-            secrets: secrets(),
-            debug,
-            directories,
-            remote,
-            release,
-        })
+        self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, remote })
     }
 
     /// Returns a line for the start of the log.

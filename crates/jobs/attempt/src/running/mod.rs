@@ -25,7 +25,7 @@ mod token_renewal;
 use std::sync::Arc;
 
 use containers::Error as MachineError;
-use domain::{Annotation, AnnotationLevel, Capability, JobId, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
 use faults::Point;
 use futures::FutureExt;
 use job_context::contexts;
@@ -86,9 +86,7 @@ pub(crate) async fn run(
         open_and_run(Arc::clone(&node), machine, task, stopwatch, payoffs.clone(), server.as_ref())
             .boxed()
             .await;
-    if let Some((server, details)) = server.as_ref().zip(result.details.as_mut())
-        && node.replica.view().release().has(Capability::BuildCacheUse)
-    {
+    if let Some((server, details)) = server.as_ref().zip(result.details.as_mut()) {
         *details.build_cache = server.build_cache_use();
     }
     if let Some(details) = result.details.as_ref().filter(|_| result.outcome == Outcome::Succeeded) {

@@ -92,7 +92,7 @@ impl RunningAttempt {
         let audited = node.peer.audit_secrets(attempt, inputs.used_secrets.clone()).await;
         audited.map_err(AttemptError::node)?;
         let events = plan::max_events(&inputs.spec);
-        let listening = inputs.log_filter_settings(state.release());
+        let listening = inputs.log_filter_settings();
         let progress = task.progress.clone();
         let log = LogPump::open(&node.logs, attempt, &directories.spool, driver, events, listening, progress)
             .await?;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use domain::{Capability, ResourceUse, Resources};
+use domain::{ResourceUse, Resources};
 use job_protocol::usage::Reading;
 use storage::traced::blocking;
 
@@ -17,9 +17,7 @@ const MAX_CPUS: u64 = 1024;
 const MIN_SAMPLE_MILLIS: u64 = 1000;
 
 pub(super) async fn collect(running: &RunningAttempt, was_oom_killed: bool) -> Option<Box<ResourceUse>> {
-    if !running.node.replica.view().release().has(Capability::ResourceUsage)
-        || !running.directories.init_has_started()
-    {
+    if !running.directories.init_has_started() {
         return None;
     }
     let directories = running.directories.clone();

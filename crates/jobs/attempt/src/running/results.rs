@@ -44,9 +44,7 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
     stored.extend(store_summaries(&mut running).await);
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     let outputs = end.map(|end| end.outputs.clone()).unwrap_or_default();
-    let has_details = running.node.replica.view().release().has(Capability::AttemptDetails);
-    let has_tests =
-        has_details && running.has_files && outcome != Outcome::Lost && !running.inputs.is_builder;
+    let has_tests = running.has_files && outcome != Outcome::Lost && !running.inputs.is_builder;
     let (mut tally, warnings) =
         if has_tests { test_results::read_reports(&mut running, outcome).await } else { Default::default() };
     has_other_trouble |= !warnings.is_empty();
@@ -57,8 +55,7 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
         warnings.insert(0, remedy);
     }
     warnings.splice(..0, network.warnings);
-    let driver = running.log.driver().filter(|_| has_details);
-    let mut details = driver.map(|driver| running.stopwatch.finish(&running.inputs, driver));
+    let mut details = running.log.driver().map(|driver| running.stopwatch.finish(&running.inputs, driver));
     if let Some(details) = &mut details {
         details.materials = materials::collect(&running).await;
         details.rebuild = materials::rebuild_id(&running);
@@ -141,18 +138,18 @@ async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, 
     let spec = Arc::clone(&running.inputs.spec);
     let limits = running.node.artifact_limits();
     let select = move || Selection::from_patterns(files.open_after_job()?, &spec.artifacts, limits);
-    let (warnings, contents) = upload.store(select.clone()).await?;
+    let (warnings, pack) = upload.store(select.clone()).await?;
     for warning in warnings {
         let line = running.log.masked(&format!("warning: artifacts: {warning}"));
         running.log.write_message(0, &line).await;
     }
-    let Some(contents) = contents else { return Ok(Vec::new()) };
-    let added = running.task.kill.run_until_cancelled(upload.add_to_index(contents)).await;
+    let Some(pack) = pack else { return Ok(Vec::new()) };
+    let added = running.task.kill.run_until_cancelled(upload.add_to_index(pack)).await;
     match added.unwrap_or(Err(UploadError::NoLease)) {
         // Fall back to loose files. They are listed in the report, which is retried until the cluster is
         // back, so the job need not run again.
         Err(error) if error.outcome() == Outcome::Lost => upload.store_loose(select).await.or(Err(error)),
-        added => added,
+        added => added.map(|()| Vec::new()),
     }
 }
 

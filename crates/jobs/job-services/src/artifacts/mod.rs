@@ -70,7 +70,6 @@ pub(crate) async fn call(
     call: &str,
     request: &mut Request,
 ) -> Result<Response, Error> {
-    job.check_upgraded()?;
     let answer = match call {
         "CreateArtifact" => create(job, uploads, request.json().await?).await?,
         "FinalizeArtifact" => finalize(job, uploads, request.json().await?).await?,

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{Blob, BuildCacheUse, CacheEntry, Capability, Material, MaterialKind};
+use domain::{Blob, BuildCacheUse, CacheEntry, Material, MaterialKind};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
 use storage::blobs::{ByteStream, Source};
@@ -174,7 +174,6 @@ impl BuildCache {
     ) -> Result<(), Error> {
         let job = &self.job;
         job.check_may_save()?;
-        job.check_upgraded()?;
         self.loaded.get_or_init(|| self.load()).await;
         OBJECTS.check(self.catalog.lock().count() as u64 + 1)?;
         if self.waiting.lock().len() >= MAX_WAITING_SEGMENTS {
@@ -186,11 +185,7 @@ impl BuildCache {
             description: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)",
         };
         let cost = self.tally.lock().take_cost(&key);
-        let cost = if job.state().release().has(Capability::BuildCacheUse) && kind != ObjectKind::Downloads {
-            cost
-        } else {
-            0
-        };
+        let cost = if kind == ObjectKind::Downloads { 0 } else { cost };
         let (file, size) = request.save_body(job, limit).await?;
         let cache = Arc::clone(self);
         let permit = Arc::clone(&self.writer).acquire_owned().await;

@@ -18,7 +18,7 @@ use transport::Link;
 use super::pace::Paces;
 use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
-use crate::protocol::{LinkRefusal, Opening, Purpose, Reader, receive, send};
+use crate::protocol::{LinkRefusal, Opening, Purpose, receive, send};
 
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OPENING_BYTES: usize = 8192;
@@ -64,7 +64,7 @@ impl Hub {
         let Opening { purpose, boot } =
             tokio::time::timeout(OPENING_TIMEOUT, receive(&mut link.stream, MAX_OPENING_BYTES)).await??;
         let id = link.peer.as_str().parse().map_err(io::Error::other)?;
-        let worker = match self.admit(id, link.version, &purpose).await {
+        let worker = match self.admit(id, &purpose).await {
             Ok(worker) => worker,
             Err(refusal) => return send(&mut link.stream, &Err::<(), _>(refusal)).await,
         };
@@ -117,19 +117,13 @@ impl Hub {
         Ok(())
     }
 
-    async fn admit(
-        &self,
-        id: NodeId,
-        version: u16,
-        purpose: &Purpose,
-    ) -> Result<Arc<LinkedWorker>, LinkRefusal> {
+    async fn admit(&self, id: NodeId, purpose: &Purpose) -> Result<Arc<LinkedWorker>, LinkRefusal> {
         let other = |why: ProposeError| LinkRefusal::Unavailable(why.to_string());
         if self.parts.store.state().removed.contains(&id)
             || !self.holds(|state| state.is_worker(id)).await.map_err(other)?
         {
             return Err(LinkRefusal::Removed);
         }
-        Reader::from_link_version(version).check(self.parts.store.state().release)?;
         if let Purpose::Sources(request) = purpose {
             if !self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)? {
                 return Err(LinkRefusal::Denied);

@@ -115,17 +115,13 @@ impl Hub {
     pub fn troubles(&self) -> WorkerTroubles {
         let state = self.parts.store.state();
         let mut troubles = WorkerTroubles::default();
-        // Peers of an earlier release cannot read that part of a checkup.
-        let own_ca =
-            state.release.has(Capability::CaRotation).then(|| CaStatus::from_identity(&self.parts.identity));
+        let own_ca = CaStatus::from_identity(&self.parts.identity);
         for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
             match self
                 .find(*id)
                 .filter(|worker| worker.shell_calls.lock().as_ref().is_some_and(|calls| !calls.is_closed()))
-                .filter(|worker| {
-                    !state.release.has(Capability::DetailedCheckups)
-                        || worker.heard_at.lock().elapsed() < MAX_SILENCE
-                }) {
+                .filter(|worker| worker.heard_at.lock().elapsed() < MAX_SILENCE)
+            {
                 Some(worker) => {
                     troubles.obstacles.extend(worker.obstacles.lock().iter().map(|one| (*id, one.clone())));
                     if state.release.has(Capability::TaskReports) {
@@ -133,13 +129,7 @@ impl Hub {
                     }
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);
                     troubles.clock_errors.extend((error != 0).then_some((*id, error)));
-                    if worker
-                        .ca
-                        .lock()
-                        .as_ref()
-                        .zip(own_ca.as_ref())
-                        .is_some_and(|(ca, own)| ca.is_behind(own))
-                    {
+                    if worker.ca.lock().as_ref().is_some_and(|ca| ca.is_behind(&own_ca)) {
                         troubles.without_ca.push(*id);
                     }
                 }
@@ -149,9 +139,7 @@ impl Hub {
         task_reports::fit_into_checkup(&mut troubles.tasks);
         troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
         troubles.clock_errors.truncate(MAX_REPORTED_OBSTACLES);
-        if state.release.has(Capability::DetailedCheckups) {
-            troubles.refused_log_bytes = self.refused_log_bytes().unwrap_or(0).into();
-        }
+        troubles.refused_log_bytes = self.refused_log_bytes().unwrap_or(0).into();
         troubles
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use actors::checkup::CaStatus;
-use domain::{BootId, Capability};
+use domain::BootId;
 use futures::StreamExt as _;
 use raft_store::ProposeError;
 use tokio::io::AsyncWriteExt as _;
@@ -66,7 +66,7 @@ impl Hub {
                     Some(answer) = requests.join_next() => break Some(answer?),
                     () = worker.changed.notified() => break None,
                     Ok(()) = leadership.changed() => break None,
-                    Ok(()) = reloads.changed(), if reader.release.has(Capability::CaRotation) => break Some(self.ca_message()),
+                    Ok(()) = reloads.changed() => break Some(self.ca_message()),
                     Some(ping) = pings.recv() => {
                         unanswered_pings.push(ping);
                         unanswered_pings.retain(|ping| !ping.is_closed());
@@ -145,8 +145,6 @@ impl Hub {
         if claim.is_some_and(|claim| claim.earlier_boot != boot) {
             return Err(io::Error::other("the worker is not recorded with this process"));
         }
-        // The release can rise during the session of a worker that has not registered.
-        reader.check(state.release).map_err(io::Error::other)?;
         let old = std::mem::replace(view, View::of(state, worker.id, &worker.other_runs.lock()));
         let release = state.release.min(reader.release);
         if release < state.release {

@@ -74,7 +74,7 @@ pub struct Uplink {
     /// The addresses in that file when it was last read.
     saved_peers: Mutex<Vec<String>>,
     seeds: Vec<String>,
-    /// None while the peer has not said, or has an earlier release.
+    /// None until a peer has said.
     peer_ca: watch::Sender<Option<PeerCa>>,
     local: OnceLock<LocalServices>,
     state: Mutex<Arc<ClusterState>>,

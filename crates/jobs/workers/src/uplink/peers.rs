@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use common::tasks::Task;
-use domain::Capability;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use raft_store::Standing;
 use raft_store::disk::{LocalDisk, atomic_file};
@@ -17,7 +16,7 @@ use transport::{Link, Protocol};
 
 use super::Uplink;
 use super::patience::DEFAULT_PATIENCE;
-use crate::protocol::{LinkRefusal, Opening, Purpose, Reader, receive, send};
+use crate::protocol::{LinkRefusal, Opening, Purpose, receive, send};
 
 impl From<io::Error> for LinkRefusal {
     fn from(error: io::Error) -> Self {
@@ -86,9 +85,7 @@ impl Uplink {
         let opening = Box::pin(async {
             let mut link =
                 self.dialer.dial(addr, Protocol::Worker, None, timeout).await.map_err(io::Error::other)?;
-            let release = Reader::from_link_version(link.version).release;
-            let boot = self.boot.filter(|_| release.has(Capability::OneProcessPerNode)).into();
-            send(&mut link.stream, &Opening { purpose: purpose.clone(), boot }).await?;
+            send(&mut link.stream, &Opening { purpose: purpose.clone(), boot: self.boot.into() }).await?;
             let answer: Result<(), LinkRefusal> = receive(&mut link.stream, codec::MAX_BYTES).await?;
             if matches!(answer, Err(LinkRefusal::Copy { .. })) {
                 // The answer stands, even if the peer cannot show this copy in its health.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::gateway::{self, Outcome, Rejection, WorkerHeartbeat};
-use attempt::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
+use attempt::{PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use cluster_state::{ClusterState, JobView};
 use domain::limits::MAX_COMMAND_BYTES;
 use domain::settings::CACHES_REPOSITORY_MIB;
-use domain::{AttemptId, Capability, Fence, LogIndex, NodeId, Reply, RepoId};
+use domain::{AttemptId, Fence, LogIndex, NodeId, Reply, RepoId};
 use futures::future::BoxFuture;
 use git::{Relay, RelayRequest, RelayStream};
 use job_context::identity::Issuer;
@@ -187,29 +187,11 @@ impl PeerServices for Uplink {
     }
 
     fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, TokenAnswer> {
-        // Peers of release 0.3 would close the link.
-        if self.state().release.has(Capability::ForgeTokens) {
-            return self.insist_for_job(requests::JobToken { attempt });
-        }
-        Box::pin(async move {
-            Ok(match self.insist_for_job(requests::ForgeToken { attempt }).await? {
-                None => TokenAnswer::NoApp,
-                Some(Ok(token)) => TokenAnswer::Issued(IssuedToken {
-                    token,
-                    lifetime_seconds: 3600,
-                    denied_writes: Vec::new(),
-                }),
-                Some(Err(why)) => TokenAnswer::Refused { why },
-            })
-        })
+        self.insist_for_job(requests::JobToken { attempt })
     }
 
     fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()> {
-        if self.state().release.has(Capability::ForgeTokens) {
-            self.insist(requests::RevokeJobToken { repo, token })
-        } else {
-            self.insist(requests::RevokeForgeToken { token })
-        }
+        self.insist(requests::RevokeJobToken { repo, token })
     }
 
     fn issuer_url(&self, view: &JobView) -> Result<String, &'static str> {

@@ -48,10 +48,6 @@ impl Uplink {
         let control = self.open_at(addr, &Purpose::Control, timeout).await?;
         let output = self.open_at(addr, &Purpose::Output, timeout).await?;
         let release = Reader::from_link_version(control.version).release;
-        let has_ca_messages = release.has(Capability::CaRotation);
-        if !has_ca_messages {
-            self.peer_ca.send_replace(None);
-        }
         let has_task_reports = release.has(Capability::TaskReports);
         let mut task_reports = tokio::time::interval(TASK_REPORT_INTERVAL);
         task_reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -67,7 +63,7 @@ impl Uplink {
             loop {
                 let message = tokio::select! {
                     Some(answer) = answers.recv() => answer,
-                    Ok(()) = reloads.changed(), if has_ca_messages => ToPeer::Ca(CaStatus::from_identity(&self.identity)),
+                    Ok(()) = reloads.changed() => ToPeer::Ca(CaStatus::from_identity(&self.identity)),
                     _ = task_reports.tick(), if has_task_reports => {
                         let Some(local) = self.local.get() else { continue };
                         ToPeer::Tasks(TaskReport::list(&local.tasks, clock::now()))
@@ -105,6 +101,7 @@ impl Session<'_> {
                 }
                 ToWorker::Commit { index, now, release, term } => {
                     state.now = now;
+                    has_changed |= state.release != release;
                     state.release = release;
                     if std::mem::take(&mut has_changed) {
                         *uplink.state.lock() = Arc::new(state.clone());

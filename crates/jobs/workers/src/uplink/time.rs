@@ -4,9 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::Capability;
 use raft_store::clock::{ClusterClock, Reading, TOLERANCE_MILLIS};
-use raft_store::replica::Replica as _;
 use tokio::time::{Instant, timeout};
 
 use super::{LinkStatus, Uplink};
@@ -25,8 +23,7 @@ impl Uplink {
         let mut status = self.status();
         loop {
             let is_linked = matches!(*status.borrow_and_update(), LinkStatus::Linked(_));
-            // Peers of release 0.3 would close the link.
-            if is_linked && self.state().release.has(Capability::ClusterTime) {
+            if is_linked {
                 let reported = self.take_time_of_peer().await;
                 if self.clock.error_millis().abs_diff(reported) > TOLERANCE_MILLIS / 2 {
                     self.take_time_of_peer().await;

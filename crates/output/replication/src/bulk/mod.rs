@@ -43,7 +43,7 @@ pub trait Peers: Send + Sync + 'static {
 pub enum BulkRequest {
     /// Reads a log that has not been sealed into a blob yet.
     Log(LogRequest),
-    /// Reads a whole blob. Nodes of release 0.1 support no ranges and use this request.
+    /// Reads a whole blob. Nodes of 0.4 and 0.5 ask for that while their state is at release 0.1.
     Whole {
         digest: Digest,
     },

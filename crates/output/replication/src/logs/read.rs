@@ -14,7 +14,7 @@ use common::error::with_context;
 use domain::{AttemptId, CopyLocation, LogRemoval};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
-use storage::logs::{Cursor, FrameRef, Outline, OutlineBuilder, SealedReader, Selection};
+use storage::logs::{Cursor, Outline, SealedReader, Selection};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::holders::{Holder, Holders};
@@ -70,17 +70,8 @@ impl ClusterStorage {
     /// Returns the log's current outline (its table of contents). Fails with `NotFound` if no node has the
     /// log.
     pub async fn log_outline(&self, attempt: AttemptId) -> io::Result<Outline> {
-        if self.parts.replica.state().replicates_blobs() {
-            let request = LogRequest { attempt, selection: Selection::default(), mode: Mode::Outline };
-            return self.ask_until_answered(request, Outline::decode).await;
-        }
-        // Nodes of release 0.1 cannot serve outlines, so build the outline from the frames.
-        let mut pieces = self.log(attempt, 0, false).await?;
-        let mut outliner = OutlineBuilder::default();
-        while let Some(piece) = pieces.try_next().await? {
-            FrameRef::all(&piece).for_each(|frame| outliner.push(&frame));
-        }
-        Ok(outliner.outline())
+        let request = LogRequest { attempt, selection: Selection::default(), mode: Mode::Outline };
+        self.ask_until_answered(request, Outline::decode).await
     }
 
     async fn ask_until_answered<T>(

@@ -28,7 +28,7 @@ pub struct LogRequest {
 pub(super) enum Mode {
     /// Returns the frames written so far.
     Present,
-    /// Streams frames until the attempt ends. A node of release 0.1 may end the stream earlier.
+    /// Streams frames until the attempt ends.
     Follow,
     /// Returns the offset at which the last N lines begin, as a little-endian `u64`.
     Tail(u64),
@@ -37,7 +37,7 @@ pub(super) enum Mode {
 }
 
 impl LogRequest {
-    /// Returns the request's URL path. Release 0.1 understands only `/logs/JOB/NUMBER/FROM/0` and `.../1`.
+    /// Returns the request's URL path.
     pub(crate) fn path(&self) -> String {
         let AttemptId { job, number } = self.attempt;
         let Selection { from, step, since } = self.selection;
@@ -78,17 +78,9 @@ impl LogRequest {
 impl ClusterStorage {
     /// Requests a log from any node, including this one. The response may contain frames that were not
     /// selected.
-    pub(super) async fn request_log(&self, node: NodeId, mut request: LogRequest) -> io::Result<ByteStream> {
+    pub(super) async fn request_log(&self, node: NodeId, request: LogRequest) -> io::Result<ByteStream> {
         if node == self.parts.node {
             return self.serve_log(request).await;
-        }
-        if !self.parts.replica.state().replicates_blobs() {
-            if matches!(request.mode, Mode::Tail(_)) {
-                return Err(io::Error::other(
-                    "until all nodes are upgraded, --tail works only on the node that ran the job",
-                ));
-            }
-            request.selection = Selection::from_offset(request.selection.from);
         }
         Ok(self.ask(node, BulkRequest::Log(request)).await?)
     }

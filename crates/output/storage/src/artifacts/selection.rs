@@ -95,7 +95,7 @@ impl Selection {
         packer.finish()
     }
 
-    /// Stores each file as its own blob, the format that release 0.1 can read. `earlier` lists the loose
+    /// Stores each file as its own blob, which needs no entry in the index. `earlier` lists the loose
     /// files that the attempt has already stored, which count towards the limits.
     pub fn store_loose(
         &self,

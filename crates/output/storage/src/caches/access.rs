@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use cluster_state::JobView;
 use domain::{
-    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Capability, Event, EventKind, Influence, NodeId, RepoId,
-    Resource, Timestamp, TrustLevel, WarmUpWork,
+    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, NodeId, RepoId, Resource,
+    Timestamp, TrustLevel, WarmUpWork,
 };
 
 /// Why a job may not save caches.
@@ -32,8 +32,6 @@ pub enum SaveDenied {
 pub struct CacheAccess {
     repo: RepoId,
     level: TrustLevel,
-    /// The trust level to store with new caches. None until every node runs release 0.3 or later.
-    stored_level: Option<TrustLevel>,
     own_scope: String,
     /// The refs whose caches the job may restore, in search order: its own ref, the base ref, the default
     /// branch.
@@ -56,7 +54,7 @@ impl CacheAccess {
             _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
             // An explicit `cache-mode` allows saving, as on GitHub. This is safe because more trusted runs
             // never restore these caches.
-            Some(_) if level != TrustLevel::Fork && state.release().has(Capability::TrustLevels) => Ok(()),
+            Some(_) if level != TrustLevel::Fork => Ok(()),
             _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
             _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
             _ => Ok(()),
@@ -88,11 +86,9 @@ impl CacheAccess {
         let protected_scopes =
             protected_scopes.into_iter().filter(|(_, applies)| *applies && level == TrustLevel::Branch);
         let protected_scopes = protected_scopes.map(|(scope, _)| scope_of(scope)).collect();
-        let stored_level = state.release().has(Capability::TrustLevels).then_some(level);
         Self {
             repo,
             level,
-            stored_level,
             own_scope: match event.warm_up_work() {
                 Some(WarmUpWork::Job) => warm_scope_of(own_scope),
                 _ => scope_of(own_scope),
@@ -193,7 +189,7 @@ impl CacheAccess {
     /// Returns whether a cache with this key already exists, so that saving it would change nothing.
     #[must_use]
     pub fn is_saved(&self, state: &JobView, key: &str, version: [u8; 32]) -> bool {
-        state.has_irreplaceable_cache(&self.id(key, version), self.stored_level)
+        state.has_irreplaceable_cache(&self.id(key, version), Some(self.level))
     }
 
     /// Builds the index entry for a cache that the job has saved on `node`.
@@ -206,7 +202,7 @@ impl CacheAccess {
         node: NodeId,
     ) -> CacheEntry {
         let scope = self.own_scope.clone();
-        let trust = self.stored_level.into();
+        let trust = Some(self.level).into();
         CacheEntry {
             scope,
             key,
@@ -226,7 +222,7 @@ mod tests {
     use cluster_state::ClusterState;
 
     use super::*;
-    use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Release, Resources, Timestamp};
+    use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Resources, Timestamp};
     use state_machine::{Apply, Command, Entry, NodeRegistration};
 
     const REPO: RepoId = RepoId(1);
@@ -378,8 +374,7 @@ mod tests {
 
     #[test]
     fn stated_mode_narrows_every_level_and_widens_all_but_forks() {
-        let mut state = state(&[entry(MAIN, "a", 1)]);
-        state.release = Release::THIRD;
+        let state = state(&[entry(MAIN, "a", 1)]);
         let fork = Event {
             from_fork: true,
             git_ref: "refs/pull/1/head".to_owned(),

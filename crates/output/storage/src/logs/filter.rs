@@ -8,7 +8,7 @@ mod execute;
 
 use std::collections::VecDeque;
 
-use domain::{Release, Timestamp};
+use domain::Timestamp;
 use workflow::steps::commands::{self, Command};
 
 use super::FilterSettings;
@@ -49,7 +49,6 @@ pub(super) struct Filter {
     added_masks: usize,
     /// Whether to keep `::debug::` lines.
     debug: bool,
-    release: Release,
     problems: ProblemScanner,
     /// Number of annotations that the current process has reported, indexed by level.
     annotation_counts: [usize; 3],
@@ -68,9 +67,7 @@ fn stream_index(stream: Stream) -> usize {
 }
 
 impl Filter {
-    pub(super) fn new(
-        FilterSettings { secrets, debug, directories, remote, release }: &FilterSettings,
-    ) -> Self {
+    pub(super) fn new(FilterSettings { secrets, debug, directories, remote }: &FilterSettings) -> Self {
         let (mask, left_out) = Mask::from_secrets(secrets);
         let unmasked = (!left_out.is_empty()).then(|| {
             let names = left_out.join(", ");
@@ -78,7 +75,7 @@ impl Filter {
             format!("the secrets take more than {limit} bytes in all encodings that are masked: make {names} shorter")
         });
         let problems = ProblemScanner::new(directories.clone(), remote.clone());
-        Self { mask, debug: *debug, release: *release, problems, unmasked, ..Self::default() }
+        Self { mask, debug: *debug, problems, unmasked, ..Self::default() }
     }
 
     /// Returns why a secret could not be masked, if that happened. No more output may be shown then.

@@ -96,8 +96,6 @@ pub struct FilterSettings {
     /// The directories from which problem matcher files may be read. The first is the workspace.
     pub directories: Vec<crate::artifacts::SharedDirectory>,
     pub remote: Option<Arc<dyn RemoteFiles>>,
-    /// The release that every node in the cluster supports. It limits what may be written to the replay log.
-    pub release: domain::Release,
 }
 
 /// All logs of this node. Each attempt has its own directory below `root`.

@@ -224,12 +224,10 @@ enum BuildTarget {
 }
 
 impl Event {
-    /// Keeps only one of `payload` and `whole`, depending on what nodes of `release` can read.
+    /// Drops `payload` if the event has the `whole` one.
     #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        if !release.has(Capability::FullEvents) {
-            self.whole = SinceFormat::default();
-        } else if !self.whole.is_empty() {
+    pub fn with_one_payload(mut self) -> Self {
+        if !self.whole.is_empty() {
             self.payload.clear();
         }
         self

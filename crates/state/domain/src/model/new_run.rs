@@ -75,57 +75,24 @@ impl NewJob {
     pub fn own_bytes(&self) -> usize {
         self.contexts.len() + self.network.as_deref().map_or(0, crate::NetworkRules::host_bytes)
     }
-
-    /// Clears the optional fields that nodes of `release` cannot read.
-    #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        if !release.has(Capability::Placement) {
-            self.skipped = SinceFormat::default();
-            self.image = SinceFormat::default();
-        }
-        if !release.has(Capability::MachinePolicy) {
-            self.is_unsized = SinceFormat::default();
-        }
-        if !release.has(Capability::JobHints) {
-            self.retry.is_explicit = SinceFormat::default();
-            self.path_seconds = SinceFormat::default();
-        }
-        self
-    }
 }
 
-/// Returns an error message if a job has placement requirements that `release` cannot store. Dropping the
-/// requirements instead would run the job on the wrong nodes.
+/// Returns an error message if a job has allow-lists that `release` cannot store. Dropping them instead would let
+/// the job connect anywhere.
 fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
-    if let Some(job) = jobs.iter().find(|job| !release.has(Capability::NetworkRules) && job.network.is_some())
-    {
-        return Some(format!(
-            "job {:?} has x-troupe.network, which needs release 0.5 on all nodes: finish the upgrade",
-            job.key
-        ));
-    }
-    let job = jobs.iter().find(|job| !release.has(Capability::Placement) && job.requirements.is_some())?;
+    let job = jobs.iter().find(|job| !release.has(Capability::NetworkRules) && job.network.is_some())?;
     Some(format!(
-        "job {:?} has placement settings that need release 0.2 on all nodes: finish the upgrade",
+        "job {:?} has x-troupe.network, which needs release 0.5 on all nodes: finish the upgrade",
         job.key
     ))
 }
 
 impl JobDecision {
-    /// Converts the decision into a form that nodes of `release` can read.
+    /// Returns a failure instead if nodes of `release` cannot read one of the jobs.
     #[must_use]
     pub fn for_release(self, release: Release) -> Self {
-        match self {
-            Self::SkipBecause { .. } if !release.has(Capability::JobReasons) => Self::Skip,
-            Self::Become { jobs, specs } => {
-                if let Some(reason) = find_unsupported_job(&jobs, release) {
-                    return Self::Fail { reason };
-                }
-                let jobs = jobs.into_iter().map(|job| job.for_release(release)).collect();
-                Self::Become { jobs, specs }
-            }
-            decision => decision,
-        }
+        let Self::Become { jobs, .. } = &self else { return self };
+        find_unsupported_job(jobs, release).map_or(self, |reason| Self::Fail { reason })
     }
 }
 
@@ -181,19 +148,13 @@ impl NewRun {
         }
     }
 
-    /// Clears the fields that nodes of `release` cannot read. Returns a failed run if a job cannot do without
-    /// them.
+    /// Returns a failed run instead if nodes of `release` cannot read one of the jobs.
     #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        if let Some(error) = find_unsupported_job(&self.jobs, release) {
-            return Self { name: self.name, ..Self::failed(self.id, self.path, error) };
+    pub fn for_release(self, release: Release) -> Self {
+        match find_unsupported_job(&self.jobs, release) {
+            Some(error) => Self { name: self.name, ..Self::failed(self.id, self.path, error) },
+            None => self,
         }
-        if !release.has(Capability::RunWarnings) {
-            self.warnings = SinceFormat::default();
-            self.actions = SinceFormat::default();
-        }
-        self.jobs = self.jobs.into_iter().map(|job| job.for_release(release)).collect();
-        self
     }
 }
 

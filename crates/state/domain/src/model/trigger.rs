@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, EventKind, Fence, Release, SinceFormat, Timestamp, WorkflowSummary};
+use crate::{EventKind, Fence, SinceFormat, Timestamp, WorkflowSummary};
 
 /// The triggers on a repository's default branch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -25,18 +25,6 @@ pub struct Triggers {
 
 /// Event kinds, each with an activity type such as `opened`. An empty type matches all activity types.
 pub type Events = Arc<[(EventKind, String)]>;
-
-impl Triggers {
-    /// Clears the fields that nodes of `release` cannot read.
-    #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        if !release.has(Capability::WorkflowTriggers) {
-            self.events = SinceFormat::default();
-            self.workflows = SinceFormat::default();
-        }
-        self
-    }
-}
 
 /// A workflow that runs at certain times.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

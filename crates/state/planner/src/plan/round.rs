@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 
 use cluster_state::{ClusterState, PlannedUsage};
 use domain::limits::{MAX_BATCH, MAX_RESERVATIONS, OUT_OF_TURN_MILLIS};
-use domain::{Capability, Job, JobId, Scope, Sign, Timestamp, size_of_job};
+use domain::{Job, JobId, Scope, Sign, Timestamp, size_of_job};
 use state_machine::{Placement, Reserve};
 
 use super::choosing::NodeChooser;
@@ -319,9 +319,7 @@ impl<'a> Round<'a> {
     }
 
     fn may_reserve(&self) -> bool {
-        self.state.release.has(Capability::QueuePolicy)
-            && !self.is_full()
-            && self.state.reservations.len() + self.plan.reservations.len() < MAX_RESERVATIONS
+        !self.is_full() && self.state.reservations.len() + self.plan.reservations.len() < MAX_RESERVATIONS
     }
 
     fn is_within_limits(&self, job: &QueuedJob) -> bool {

@@ -13,7 +13,7 @@ use super::runs::{RerunSource, RunOrigin};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
 
-/// Runs all or some jobs of a finished run again, as a new run. Propose it through [`Self::for_release`].
+/// Runs all or some jobs of a finished run again, as a new run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartRerun {
     /// Id of the new run.

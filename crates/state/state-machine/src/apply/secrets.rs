@@ -11,7 +11,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
 
 /// Sets a secret's value, its restrictions, or both. Both change in one command, so that no run can read a new value
-/// before its restrictions apply. Propose it through [`Self::for_release`].
+/// before its restrictions apply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreSecret {
     pub scope: ValueScope,
@@ -23,7 +23,6 @@ pub struct StoreSecret {
     pub limits: Option<SecretLimits>,
 }
 
-/// Propose it through [`Self::for_release`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteSecret {
     pub scope: ValueScope,

@@ -9,7 +9,7 @@ use super::value_scopes::{check_name, insert_for_prefix};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
 
-/// Adds a variable, or changes its value. Propose it through [`Self::for_release`].
+/// Adds a variable, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreVariable {
     pub scope: ValueScope,
@@ -18,7 +18,6 @@ pub struct StoreVariable {
     pub value: String,
 }
 
-/// Propose it through [`Self::for_release`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteVariable {
     pub scope: ValueScope,

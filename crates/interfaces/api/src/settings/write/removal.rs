@@ -24,7 +24,6 @@ impl Writer<'_> {
             self.report_losses(key)?;
         }
         let name = key.name().to_owned();
-        let release = self.queries.release();
         let command = match key.kind().topic {
             Topic::Edition | Topic::Queue => return Ok(()),
             Topic::Repo => {
@@ -42,8 +41,8 @@ impl Writer<'_> {
                 RemoveConnection { name: name.into() }.into()
             }
             Topic::Environment => RemoveEnvironment { repo: self.repo_id(key)?, name }.into(),
-            Topic::Variable => DeleteVariable { scope: self.scope(key)?, name }.for_release(release),
-            Topic::Secret => DeleteSecret { scope: self.scope(key)?, name }.for_release(release),
+            Topic::Variable => DeleteVariable { scope: self.scope(key)?, name }.into(),
+            Topic::Secret => DeleteSecret { scope: self.scope(key)?, name }.into(),
             Topic::NotificationRule => RemoveRule { name: self.rule_name(key)? }.into(),
             Topic::Role => {
                 let principal =

@@ -32,7 +32,7 @@ impl Writer<'_> {
             value: text(values, "value").unwrap_or_default().to_owned(),
         };
         self.warn(key, self.queries.scope_warnings(&command.scope));
-        self.commit(command.for_release(self.queries.release())).await
+        self.commit(command.into()).await
     }
 
     pub(super) async fn put_secret(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
@@ -52,9 +52,6 @@ impl Writer<'_> {
                 return Ok(());
             }
         };
-        self.commit(
-            StoreSecret { scope, name, value, limits: Some(limits) }.for_release(self.queries.release()),
-        )
-        .await
+        self.commit(StoreSecret { scope, name, value, limits: Some(limits) }.into()).await
     }
 }

@@ -1,6 +1,6 @@
 //! Executes the workflow commands that the filter finds in a step's output.
 
-use domain::{Annotation, Capability};
+use domain::Annotation;
 use workflow::steps::commands::{self, Command};
 
 use super::{Filter, PositionedCommand};
@@ -76,10 +76,8 @@ impl Filter {
         true
     }
 
-    /// Converts a command into the form stored in the replay log, or None if it is not stored. While a
-    /// downgrade is still possible, uses only forms that release 0.2 can read.
+    /// Converts a command into the form stored in the replay log, or None if it is not stored.
     fn prepare_for_storage(&mut self, command: Command) -> Option<Command> {
-        let is_old = !self.release.has(Capability::ProblemMatchers);
         let changed = match command {
             Command::Debug | Command::DisplayOnly => return None,
             Command::Annotate(mut reported) => {
@@ -87,9 +85,6 @@ impl Filter {
                 reported.file = self.problems.relative_path(&self.mask_text(&reported.file));
                 return self.annotate(reported);
             }
-            Command::Env(..) if is_old => return Some(Command::Refused("set-env")),
-            Command::Path(_) if is_old => return Some(Command::Refused("add-path")),
-            Command::AddMatcher(_) | Command::RemoveMatcher { .. } if is_old => return None,
             Command::AddMatcher(file) => self
                 .problems
                 .add(&file)

@@ -1,11 +1,11 @@
 //! The five commands that [`StartRerun`] has replaced.
 
 use cluster_state::RerunScope;
-use domain::{Capability, Release, RerunOptions, RunId};
+use domain::{RerunOptions, RunId};
 use serde::{Deserialize, Serialize};
 
+use crate::StartRerun;
 use crate::apply::ApplyCommand;
-use crate::{Command, StartRerun};
 
 /// Reruns all jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,30 +76,3 @@ impl From<RerunDebug> for StartRerun {
 }
 
 apply_as!(StartRerun: Rerun, RerunJobs, RerunFromForge, RerunFresh, RerunDebug);
-
-impl StartRerun {
-    /// Returns this command in the form that all nodes of a cluster with this release can read.
-    #[must_use]
-    pub fn for_release(self, release: Release) -> Command {
-        if release.has(Capability::UnifiedCommands) {
-            return self.into();
-        }
-        let Self {
-            id,
-            of,
-            scope,
-            options: RerunOptions { is_fresh, debug_seconds },
-            sender,
-            is_from_forge,
-            key,
-        } = self;
-        let rerun = Rerun { id, of, sender, key };
-        match (debug_seconds, scope) {
-            _ if is_from_forge => RerunFromForge { rerun, scope }.into(),
-            (Some(keep_seconds), _) => RerunDebug { rerun, scope, is_fresh, keep_seconds }.into(),
-            _ if is_fresh => RerunFresh { rerun, scope }.into(),
-            (None, Some(scope)) => RerunJobs { id, of, scope, sender: rerun.sender, key: rerun.key }.into(),
-            (None, None) => rerun.into(),
-        }
-    }
-}

@@ -2,12 +2,12 @@
 
 use cluster_state::ValueScope;
 use domain::limits::MAX_SEALED_BYTES;
-use domain::{Capability, Release, RepoId, Sealed, SecretLimits, invalid, not_found};
+use domain::{RepoId, Sealed, SecretLimits, invalid, not_found};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::value_scopes::check_name;
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{Authority, Command, DeleteSecret, StoreSecret};
+use crate::{Authority, DeleteSecret, StoreSecret};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutSecret {
@@ -127,49 +127,5 @@ impl ApplyCommand for PutPrefixSecret {
             return Err(invalid("value", format!("more than {MAX_SEALED_BYTES} bytes when sealed")));
         }
         store.apply(context)
-    }
-}
-
-impl StoreSecret {
-    /// Returns this command in the form that all nodes of a cluster with this release can read. One that changes nothing has no
-    /// such form, and is returned as it is.
-    #[must_use]
-    pub fn for_release(self, release: Release) -> Command {
-        if release.has(Capability::UnifiedCommands) || self.value.is_none() && self.limits.is_none() {
-            return self.into();
-        }
-        let Self { scope, name, value, limits } = self;
-        let (repo, environment) = match scope {
-            ValueScope::Prefix(prefix) => return PutPrefixSecret { prefix, name, value, limits }.into(),
-            ValueScope::Repo(repo) => (repo, None),
-            ValueScope::Environment(repo, environment) => (repo, Some(environment)),
-        };
-        match (value, limits, environment) {
-            (Some(value), None, None) => PutSecret { repo, name, value }.into(),
-            (Some(value), None, Some(environment)) => {
-                PutEnvironmentSecret { repo, environment, name, value }.into()
-            }
-            (value, limits, environment) => {
-                PutLimitedSecret { repo, environment, name, value, limits: limits.unwrap_or_default() }.into()
-            }
-        }
-    }
-}
-
-impl DeleteSecret {
-    /// Returns this command in the form that all nodes of a cluster with this release can read.
-    #[must_use]
-    pub fn for_release(self, release: Release) -> Command {
-        if release.has(Capability::UnifiedCommands) {
-            return self.into();
-        }
-        let Self { scope, name } = self;
-        match scope {
-            ValueScope::Prefix(prefix) => RemovePrefixSecret { prefix, name }.into(),
-            ValueScope::Repo(repo) => RemoveSecret { repo, name }.into(),
-            ValueScope::Environment(repo, environment) => {
-                RemoveEnvironmentSecret { repo, environment, name }.into()
-            }
-        }
     }
 }

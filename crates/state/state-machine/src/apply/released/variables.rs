@@ -1,11 +1,11 @@
 //! The six commands that [`StoreVariable`] and [`DeleteVariable`] have replaced.
 
 use cluster_state::ValueScope;
-use domain::{Capability, Release, RepoId};
+use domain::RepoId;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::ApplyCommand;
-use crate::{Command, DeleteVariable, StoreVariable};
+use crate::{DeleteVariable, StoreVariable};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutVariable {
@@ -86,39 +86,3 @@ impl From<RemovePrefixVariable> for DeleteVariable {
 
 apply_as!(StoreVariable: PutVariable, PutEnvironmentVariable, PutPrefixVariable);
 apply_as!(DeleteVariable: RemoveVariable, RemoveEnvironmentVariable, RemovePrefixVariable);
-
-impl StoreVariable {
-    /// Returns this command in the form that all nodes of a cluster with this release can read.
-    #[must_use]
-    pub fn for_release(self, release: Release) -> Command {
-        if release.has(Capability::UnifiedCommands) {
-            return self.into();
-        }
-        let Self { scope, name, value } = self;
-        match scope {
-            ValueScope::Prefix(prefix) => PutPrefixVariable { prefix, name, value }.into(),
-            ValueScope::Repo(repo) => PutVariable { repo, name, value }.into(),
-            ValueScope::Environment(repo, environment) => {
-                PutEnvironmentVariable { repo, environment, name, value }.into()
-            }
-        }
-    }
-}
-
-impl DeleteVariable {
-    /// Returns this command in the form that all nodes of a cluster with this release can read.
-    #[must_use]
-    pub fn for_release(self, release: Release) -> Command {
-        if release.has(Capability::UnifiedCommands) {
-            return self.into();
-        }
-        let Self { scope, name } = self;
-        match scope {
-            ValueScope::Prefix(prefix) => RemovePrefixVariable { prefix, name }.into(),
-            ValueScope::Repo(repo) => RemoveVariable { repo, name }.into(),
-            ValueScope::Environment(repo, environment) => {
-                RemoveEnvironmentVariable { repo, environment, name }.into()
-            }
-        }
-    }
-}
