@@ -4,6 +4,7 @@ mod docker;
 
 use std::time::Duration;
 
+use actors::replica::Replica;
 use attempt::work::{Survivor, Work};
 use containers::ListedState;
 use domain::{JobSpec, Outcome};
@@ -31,8 +32,10 @@ async fn steps_run(kind: Kind, number: u64) {
     assert_eq!(codes(&finished), expected);
     assert_eq!(rig.output().await, "one\ntwo\n");
     assert_eq!(finished.log_bytes, 8);
-    let kept: Vec<_> = finished.artifacts.iter().map(|a| (a.path.as_str(), a.size)).collect();
-    assert_eq!(kept, [("out/file", 5)]);
+    let state = rig.copy.state();
+    let kept: Vec<_> =
+        state.artifacts_of(rig.attempt).map(|(_, one)| (one.pack.files, one.pack.bytes)).collect();
+    assert_eq!(kept, [(1, 5)]);
     let left = Survivor { attempt: rig.attempt, fence: FENCE, slot };
     assert_eq!(rig.work.survivors().await.unwrap(), [left]);
     rig.work.clean(rig.attempt, FENCE).await;

@@ -97,8 +97,7 @@ async fn overwritten_artifact_keeps_no_old_files() {
     let id = pair.submit(push(MAIN), &[take, replace, make]);
     let (made, log) = pair.job(id, 2, 0).await;
     assert_eq!(made.outcome, Outcome::Succeeded, "{} {log}", made.reason);
-    let kept: Vec<_> = made.artifacts.iter().map(|one| (one.name.as_str(), one.path.as_str())).collect();
-    assert_eq!(kept, [("n", "a")]);
+    assert_eq!(pair.copy.state().artifacts_of_run(id)["n"].1.pack.files, 1);
     assert!(log.ends_with("a\n2\n"), "{log}");
     let (replaced, log) = pair.job(id, 1, 0).await;
     assert_eq!(replaced.outcome, Outcome::Succeeded, "{} {log}", replaced.reason);
@@ -117,7 +116,8 @@ async fn upload_sets_the_artifact_id_and_url_outputs() {
     let id = pair.submit(push(MAIN), &[spec]);
     let (finished, log) = pair.job(id, 0, 0).await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{} {log}", finished.reason);
-    let wanted = format!("{id}.0/1/artifact https://ci.example/v1/attempts/{id}.0/1/artifacts\n");
+    let number = pair.copy.state().artifacts_of_run(id)["artifact"].1.id;
+    let wanted = format!("{number} https://ci.example/v1/attempts/{id}.0/1/artifacts\n");
     assert!(log.ends_with(&wanted), "{log}");
 }
 
@@ -186,7 +186,7 @@ async fn step_summaries_are_not_user_artifacts() {
     let id = pair.submit(push(MAIN), &[make, take]);
     let (made, _) = pair.job(id, 0, 0).await;
     let kept: Vec<_> = made.artifacts.iter().map(|one| one.name.as_str()).collect();
-    assert_eq!(kept, ["artifact", ".summary"]);
+    assert_eq!(kept, [".summary"]);
     let (taken, log) = pair.job(id, 1, 0).await;
     assert_eq!(taken.outcome, Outcome::Failed);
     let said = taken.reason + &log;

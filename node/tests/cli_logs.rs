@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use crate::cli_support::{JOB, RUN, StandIn, attempt, bytes, ok, problem, run, run_events, stream, troupe};
+use crate::cli_support::{JOB, RUN, StandIn, attempt, ok, problem, run, run_events, stream, troupe};
 
 /// Returns an event with output that starts at `begin`, as the API sends it.
 fn output(begin: usize, bytes: &[u8]) -> String {
@@ -130,9 +130,9 @@ async fn a_gap_is_an_error_and_not_skipped() {
 #[tokio::test]
 async fn reading_goes_on_where_the_connection_broke() {
     let server = StandIn::start(|line, nth| match line.rsplit('/').next().unwrap() {
-        "log?from=1" => stream(b"bc", false),
+        "log?from=1" => stream(output(1, b"bc").as_bytes(), false),
         "log?from=3" if nth == 0 => problem(503, "output_unavailable", "the node starts again"),
-        "log?from=3" => bytes(b"def"),
+        "log?from=3" => rest_of_log(3, b"def"),
         _ => ok(&run(&[("failed", 1)])),
     })
     .await;
@@ -146,8 +146,8 @@ async fn all_jobs_of_a_run_come_in_order() {
     let server = StandIn::start(|line, _| {
         let job = |index: u8| format!("GET /v1/attempts/{RUN}.{index}/1/log?from=0");
         match line {
-            line if line == job(0) => bytes(b"zero\n"),
-            line if line == job(2) => bytes(b"two\n"),
+            line if line == job(0) => rest_of_log(0, b"zero\n"),
+            line if line == job(2) => rest_of_log(0, b"two\n"),
             _ => ok(&run(&[("succeeded", 1), ("skipped", 0), ("failed", 1)])),
         }
     })
@@ -200,6 +200,10 @@ async fn an_address_that_is_down_is_passed_over() {
     assert!(!alone.stderr.contains("trying again"), "the first request says at once that nobody is there");
 }
 
+fn rest_of_log(begin: usize, bytes: &[u8]) -> Vec<u8> {
+    events(&(output(begin, bytes) + END))
+}
+
 /// An answer that says it has events.
 fn events(body: &str) -> Vec<u8> {
     let answer = String::from_utf8(stream(body.as_bytes(), true)).unwrap();
@@ -246,7 +250,7 @@ async fn tail_of_a_step_resumes_at_its_offset_and_shows_names_and_times() {
 async fn grep_finds_whole_lines_in_all_jobs_whatever_their_colours() {
     let server = StandIn::start(|line, _| match line {
         _ if line.contains(".0/1/log") => events(&(output(0, b"fine\ner") + &output(7, b"ror: a\r\n") + END)),
-        _ if line.contains(".2/1/log") => bytes(b"\xff no error: b\n\x1b[31merror\x1b[0m: c"),
+        _ if line.contains(".2/1/log") => rest_of_log(0, b"\xff no error: b\n\x1b[31merror\x1b[0m: c"),
         _ => ok(&run(&[("succeeded", 1), ("skipped", 0), ("failed", 1)])),
     })
     .await;

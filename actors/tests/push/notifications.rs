@@ -197,16 +197,21 @@ async fn old_message_is_given_up_and_the_rule_says_so() {
     world.rule("team", world.settings.mail_target(&to).unwrap());
     world.night().await;
     let state = world.node.copy.until("the receiver has refused", has_error).await;
-    world.node.copy.apply_at(
-        state.now.plus_millis(3600 * 1000),
-        Command::from(state_machine::ForgetRuns { runs: Vec::new() }),
-    );
+    let_time_pass(&world.node.copy, state.now.plus_millis(3600 * 1000));
     assert!(world.drained("team").await.last_error.unwrap().1.contains("busy@example.com"));
     assert_eq!((world.mail.received(1).unwrap().len(), world.node.copy.state().notifications.len()), (1, 1));
     let later = state.now.plus_millis(limits::NOTIFICATION_MILLIS);
-    world.node.copy.apply_at(later, Command::from(state_machine::ForgetRuns { runs: Vec::new() }));
+    let_time_pass(&world.node.copy, later);
     let record = world.drained("chat").await;
     assert_eq!((record.dropped, record.last_sent_at), (1, None));
     assert!(record.last_error.unwrap().1.starts_with("gave up on team/demo#1: the receiver answered 500"));
     world.node.handle.shutdown().await;
+}
+
+/// Goes in steps, because a jump of the time counts towards no deadline.
+fn let_time_pass(copy: &OneCopy, until: domain::Timestamp) {
+    while copy.state().now < until {
+        let next = copy.state().now.plus_millis(domain::MAX_STEP_MILLIS).min(until);
+        copy.apply_at(next, Command::from(state_machine::ForgetRuns { runs: Vec::new() }));
+    }
 }

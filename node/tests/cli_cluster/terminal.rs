@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::shell::{Shell, assert_has, wait_for};
-use crate::cli_support::{StandIn, ok, problem};
+use crate::cli_support::{StandIn, ok};
 
 struct Tmux(fixtures::Tmux);
 
@@ -112,9 +112,11 @@ async fn colours_need_a_terminal_and_obey_no_color() {
 #[tokio::test(flavor = "multi_thread")]
 async fn top_does_not_show_a_leader_that_its_node_only_remembers() {
     let node = StandIn::start(|line, _| {
-        // As a node of release 0.1 answers.
         if line.contains("/v1/queue") {
-            return problem(404, "no_route", "this API has no path /v1/queue");
+            return ok(&json!({
+                "queued": 0, "aging_seconds": 1, "preemptions_per_hour": 0, "recent_preemptions": 0,
+                "scopes": [], "next": [],
+            }));
         }
         let leader =
             json!({ "id": "1", "name": "one", "cluster_addr": "", "role": "leader", "leaving": false });

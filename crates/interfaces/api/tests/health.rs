@@ -20,7 +20,10 @@ const RIGHT: KeyId = KeyId([1; 4]);
 const WRONG: KeyId = KeyId([2; 4]);
 
 fn apply(facts: &mut Facts, command: impl Into<Command>) {
-    let (reply, _) = Arc::make_mut(&mut facts.state).apply(1, &Entry::new(facts.now, command.into()));
+    let state = Arc::make_mut(&mut facts.state);
+    // A leader keeps the time up to date. Without that, the entry would count as a jump.
+    state.now = state.now.max(facts.now);
+    let (reply, _) = state.apply(1, &Entry::new(facts.now, command.into()));
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
 }
 

@@ -31,7 +31,7 @@ async fn produce(cluster: &Cluster) -> (Blob, RunId) {
         size: blob.size,
         digest: blob.digest,
     });
-    cluster.apply(node.finish(end).await);
+    cluster.report(end).await;
     (blob, run)
 }
 

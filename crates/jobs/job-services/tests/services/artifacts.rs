@@ -123,16 +123,6 @@ async fn bad_artifacts_are_refused_with_their_cause() {
     assert!(cluster.state().artifacts.is_empty());
 }
 
-#[tokio::test]
-async fn new_forms_are_not_stored_during_an_upgrade() {
-    let cluster = Cluster::of_first_release(1, |_| {});
-    let job = Client::new(&cluster, 1, push("main"));
-    job.call("CreateArtifact", json!({ "name": "a" })).await.is(503, "upgraded");
-    job.put(&job.object("a"), "a").await.is(503, "upgraded");
-    cluster.upgrade();
-    job.upload(json!({ "name": "a" }), &zip(&["a"])).await.is(200, "");
-}
-
 /// Creates run 1, with two jobs.
 fn push_two_jobs(cluster: &Cluster) {
     let delivery = DeliveryId(1);

@@ -168,8 +168,16 @@ impl Cluster {
 
     /// Ends an attempt as its runner does.
     pub async fn finish(&self, attempt: AttemptId) {
-        let end = self.end_of(attempt);
-        self.apply(self.node(end.node.0).finish(end).await);
+        self.report(self.end_of(attempt)).await;
+    }
+
+    /// In a cluster of the first release, reports as a node of that release did.
+    pub async fn report(&self, end: AttemptReport) {
+        if self.state().replicates_blobs() {
+            self.apply(self.node(end.node.0).finish(end).await);
+        } else {
+            self.apply(Command::Report(end));
+        }
     }
 
     /// Applies a command that must not be refused.
