@@ -207,8 +207,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running nodes have left the first release. Until then even a new cluster stores the old
-    /// forms and makes no copies.
+    /// Waits until all running nodes have left the first release. Until then a new cluster takes no work.
     pub async fn agreed(&self) {
         for node in self.running() {
             until(format!("{} has left the first release", node.name), async || {

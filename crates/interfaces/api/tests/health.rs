@@ -20,17 +20,19 @@ const RIGHT: KeyId = KeyId([1; 4]);
 const WRONG: KeyId = KeyId([2; 4]);
 
 fn apply(facts: &mut Facts, command: impl Into<Command>) {
-    let state = Arc::make_mut(&mut facts.state);
-    // A leader keeps the time up to date. Without that, the entry would count as a jump.
-    state.now = state.now.max(facts.now);
-    let (reply, _) = state.apply(1, &Entry::new(facts.now, command.into()));
+    let (reply, _) = Arc::make_mut(&mut facts.state).apply(1, &Entry::new(facts.now, command.into()));
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
 }
 
 /// A cluster of voters that is well, and has a recent backup.
 fn well(voters: u64) -> Facts {
     let release = domain::Release::OLDEST_SUPPORTED;
-    let state = ClusterState { cluster: Some(ClusterId(1)), release, ..ClusterState::default() };
+    let state = ClusterState {
+        cluster: Some(ClusterId(1)),
+        release,
+        now: Timestamp(START),
+        ..ClusterState::default()
+    };
     let mut facts =
         Facts { now: Timestamp(START), state: Arc::new(state), has_leader: true, ..Facts::default() };
     for number in 1..=voters {
@@ -169,7 +171,6 @@ fn routine_and_unknown_tasks_are_named_only_when_their_failure_lasts() {
 #[test]
 fn failing_export_of_traces_and_peers_without_one_are_named() {
     let mut facts = well(2);
-    Arc::make_mut(&mut facts.state).release = domain::Release::FOURTH;
     let mut with_failure = |member, failure| {
         checkup(&mut facts, member).traces = Some(TraceStatus { position: 1, failure }).into();
         Vec::from_iter(found(&facts).into_iter().filter(|line| line.contains(" traces: ")))
@@ -209,7 +210,6 @@ fn wrong_clocks_and_jumps_of_the_time_are_named() {
         ["warning clocks: the cluster's stored time is 1d00h ahead, so its timers stand still"]
     );
 
-    Arc::make_mut(&mut facts.state).release = domain::Release::FOURTH;
     for (days, severity) in [(3, "notice"), (40, "warning")] {
         let mut facts = Facts { now: Timestamp(START + days * DAY), ..facts.clone() };
         let to = facts.now;
@@ -336,6 +336,8 @@ fn failed_and_damaged_backups_name_their_place() {
 fn only_peer_is_told_to_keep_backups_elsewhere() {
     let mut facts = well(1);
     facts.now = Timestamp(START + 8 * DAY);
+    // The days have passed without a jump of the time.
+    Arc::make_mut(&mut facts.state).now = facts.now;
     report_backups(&mut facts, 1, &[START + 8 * DAY], |_| {});
     assert_eq!(found(&facts), ["notice backup: all backups are on the disk of the only peer"]);
     report_backups(&mut facts, 1, &[START + 8 * DAY], |report| report.is_bucket = true);
