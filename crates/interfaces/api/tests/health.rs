@@ -26,7 +26,13 @@ fn apply(facts: &mut Facts, command: impl Into<Command>) {
 
 /// A cluster of voters that is well, and has a recent backup.
 fn well(voters: u64) -> Facts {
-    let state = ClusterState { cluster: Some(ClusterId(1)), ..ClusterState::default() };
+    let release = domain::Release::OLDEST_SUPPORTED;
+    let state = ClusterState {
+        cluster: Some(ClusterId(1)),
+        release,
+        now: Timestamp(START),
+        ..ClusterState::default()
+    };
     let mut facts =
         Facts { now: Timestamp(START), state: Arc::new(state), has_leader: true, ..Facts::default() };
     for number in 1..=voters {
@@ -38,7 +44,7 @@ fn well(voters: u64) -> Facts {
         let http_addr = String::new();
         let labels = Labels::default();
         let boot = BootId(1);
-        let version = "0.3.0".to_owned();
+        let version = format!("{release}.0");
         let node = NodeRegistration {
             node: id,
             name: name.parse().unwrap(),
@@ -96,7 +102,6 @@ fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
 #[test]
 fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
-    Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
     Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
         repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
         repo.shares_actions = true.into();
@@ -106,6 +111,18 @@ fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     assert!(
         notices.len() == 3 && notices.iter().all(|line| line.contains("app-2") && !line.contains("app-1"))
     );
+}
+
+#[test]
+fn unsupported_release_is_critical_and_names_the_nodes_that_hold_it() {
+    let mut facts = well(3);
+    let state = Arc::make_mut(&mut facts.state);
+    state.release = domain::Release::THIRD;
+    state.nodes.update(&NodeId(3), |node| "0.3.0".clone_into(&mut node.version));
+
+    let wanted = "critical upgrade: the cluster takes no work until its members agree on release 0.4 or later, \
+                  and it is at 0.3; it waits for n3";
+    assert_eq!(found(&facts), [wanted]);
 }
 
 fn found(facts: &Facts) -> Vec<String> {
@@ -154,7 +171,6 @@ fn routine_and_unknown_tasks_are_named_only_when_their_failure_lasts() {
 #[test]
 fn failing_export_of_traces_and_peers_without_one_are_named() {
     let mut facts = well(2);
-    Arc::make_mut(&mut facts.state).release = domain::Release::FOURTH;
     let mut with_failure = |member, failure| {
         checkup(&mut facts, member).traces = Some(TraceStatus { position: 1, failure }).into();
         Vec::from_iter(found(&facts).into_iter().filter(|line| line.contains(" traces: ")))
@@ -194,7 +210,6 @@ fn wrong_clocks_and_jumps_of_the_time_are_named() {
         ["warning clocks: the cluster's stored time is 1d00h ahead, so its timers stand still"]
     );
 
-    Arc::make_mut(&mut facts.state).release = domain::Release::FOURTH;
     for (days, severity) in [(3, "notice"), (40, "warning")] {
         let mut facts = Facts { now: Timestamp(START + days * DAY), ..facts.clone() };
         let to = facts.now;
@@ -321,6 +336,8 @@ fn failed_and_damaged_backups_name_their_place() {
 fn only_peer_is_told_to_keep_backups_elsewhere() {
     let mut facts = well(1);
     facts.now = Timestamp(START + 8 * DAY);
+    // The days have passed without a jump of the time.
+    Arc::make_mut(&mut facts.state).now = facts.now;
     report_backups(&mut facts, 1, &[START + 8 * DAY], |_| {});
     assert_eq!(found(&facts), ["notice backup: all backups are on the disk of the only peer"]);
     report_backups(&mut facts, 1, &[START + 8 * DAY], |report| report.is_bucket = true);

@@ -23,7 +23,8 @@ endpoint!(ExportSettings => export_settings);
 async fn export_settings(call: &Call<'_, ExportSettings>) -> Result<SettingsExport, Problem> {
     let names_secrets = call.params().secret_names.is_true()?;
     call.api.store.linearizable().await.or_problem()?;
-    super::repos::wait_for_agreed_release(call).await;
+    // A new cluster has no edition before the agreement.
+    call.api.wait_for_supported_release().await?;
     let queries = call.queries();
 
     let mut entries = Entries::new();
@@ -64,7 +65,6 @@ async fn apply_settings(call: &mut Call<'_, ApplySettings>) -> Result<SettingsRe
     let body = call.read_body(MAX_REQUEST_BYTES as u64).await?;
     let wanted = request::json_within(&body, VALUE_LIMIT_FACTOR)?;
     call.api.store.linearizable().await.or_problem()?;
-    super::repos::wait_for_agreed_release(call).await;
     Box::pin(settings::apply(call, &wanted)).await
 }
 

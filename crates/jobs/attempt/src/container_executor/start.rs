@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, Mount};
-use domain::{Capability, Phase};
+use domain::Phase;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
@@ -203,8 +203,5 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
         return false;
     }
 
-    let state = node.replica.view();
-    // A node of an earlier release would not find a warm container after a restart.
-    let cluster_allows = state.release().has(Capability::SetupReuse);
-    cluster_allows && spec.lease.holds()
+    spec.lease.holds()
 }
