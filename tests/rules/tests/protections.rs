@@ -20,7 +20,7 @@ fn list(text: &str) -> Vec<String> {
 
 fn draw_pattern(random: &mut StdRng, all: &[String]) -> String {
     let sign = if random.random_bool(0.4) { "!" } else { "" };
-    format!("{sign}{}", all.choose(random).unwrap())
+    format!("{sign}{}", all.choose(random).expect("it is registered"))
 }
 
 /// Two lists that were drawn apart would nearly always differ in what they include.

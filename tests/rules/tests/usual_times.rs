@@ -58,11 +58,7 @@ fn priority_counts_more_than_the_path() {
 }
 
 #[test]
-fn path_counts_in_an_older_edition_once_all_nodes_can_store_it() {
-    let mut cluster = with_history(Cluster::of_third_release());
-    push(&mut cluster, run(2, jobs()));
-    assert_eq!(queue(&cluster), [job(2, 0), job(2, 1), job(2, 2)]);
-
+fn path_counts_in_an_older_edition_too() {
     let mut cluster = with_history(Cluster::of_third_release());
     cluster.upgrade_to_fourth_release();
     push(&mut cluster, run(2, jobs()));

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
-use job_protocol::work_wire::{SOCKET, TEMP, TEMP_DIRECTORY, WORK_FOLDER, WORKSPACE};
+use job_protocol::work_wire::{SOCKET, TEMP, TEMP_DIRECTORY, WORK_FOLDER};
 
 use crate::relay;
 use crate::sys::namespaces;

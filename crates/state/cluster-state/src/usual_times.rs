@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 use domain::{
-    Capability, Condition, Job, JobForm, JobId, JobState, NewDefault, NewRun, Outcome, RepoId, RunId,
-    Timestamp,
+    Condition, Job, JobForm, JobId, JobState, NewDefault, NewRun, Outcome, RepoId, RunId, Timestamp,
 };
 
 use crate::ClusterState;
@@ -157,7 +156,7 @@ impl ClusterState {
     pub(crate) fn estimate_paths(&self, repo: RepoId, run: &mut NewRun, earlier: &EarlierJobs<'_>) {
         // From edition 0.5, a single job competes with those of its event's other runs.
         let is_alone = run.jobs.len() < 2 && !self.repo_has(repo, NewDefault::CurrentWorkFirst);
-        if !self.release.has(Capability::JobHints) || is_alone {
+        if is_alone {
             return;
         }
         let times = Vec::from_iter(run.jobs.iter().map(|job| earlier.own_millis(&job.key, job.form)));

@@ -183,7 +183,7 @@ async fn claim_warm(
 }
 
 fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
-    let RunningAttempt { node, inputs, network, .. } = running;
+    let RunningAttempt { inputs, network, .. } = running;
 
     // Sidecars find the job's container by its name, or share its network.
     if running.may_have_sidecars() {
