@@ -267,7 +267,7 @@ async fn container_step_uses_the_job_workspace() {
     let (finished, log) = pair.alone(push(MAIN), 0, with_expressions(steps)).await;
     assert_eq!(finished.outcome, Outcome::Failed, "{} {log}", finished.reason);
     assert_eq!(finished.steps.last().and_then(|step| step.exit_code), Some(7), "{} {log}", finished.reason);
-    for line in ["/workspace", "here", "in", "event", "there", "56", "bad"] {
+    for line in ["/home/runner/work/demo/demo", "here", "in", "event", "there", "56", "bad"] {
         assert!(log.lines().any(|found| found == line), "{line}: {log}");
     }
     assert!(!log.lines().any(|line| line == "plan" || line == "control" || line == "spool"), "{log}");
