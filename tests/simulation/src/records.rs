@@ -52,6 +52,9 @@ impl Records {
             Some(RequestOutcome::Failed(
                 ProposeError::Unavailable | ProposeError::NoSpace | ProposeError::Stopped,
             )) => {}
+            // A follower may not speak for the worker or for the leader. That also guarantees that nothing was done.
+            Some(RequestOutcome::Failed(ProposeError::Denied { .. }))
+                if !matches!(request, Request::Write { .. } | Request::Submit { .. }) => {}
             Some(RequestOutcome::Failed(ProposeError::Unknown)) | None => self.unknown(request, called),
             Some(RequestOutcome::Failed(error)) => return Err(format!("{request:?} failed: {error}")),
         }
