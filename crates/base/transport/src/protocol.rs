@@ -35,7 +35,7 @@ impl Protocol {
     pub const fn versions(self) -> Versions {
         match self {
             Self::Actors | Self::Bulk => Versions { min: 1, max: 1 },
-            // Version 2 is that of release 0.4. Earlier nodes are kept out, because they cannot read what this one writes.
+            // Version 2 came with release 0.4. Earlier nodes cannot read what this one sends.
             Self::Raft => Versions { min: 2, max: 2 },
             // Each release adds a version, from which a peer learns which rows the worker can read.
             Self::Worker => Versions { min: 2, max: 4 },
