@@ -218,3 +218,19 @@ fn given_gap_holds_for_every_workflow() {
     let next = ["quiet.yml", "busy.yml", "new.yml"].map(|path| state.next_workflow_run_number(REPO, path));
     assert_eq!(next, [30_009, 208, 8]);
 }
+
+#[test]
+fn gap_covers_the_working_days_whose_runs_have_left_the_state() {
+    let mut cluster = Cluster::of_fourth_release();
+    let jobs = ["lint", "test"].map(NewJob::named).into();
+    cluster.push(vec![NewRun { path: "busy.yml".to_owned(), ..run(1, jobs) }]);
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    cluster.finish(job(1, 1), Outcome::Succeeded);
+    let key = cluster.state.usage.iter().map(|(key, _)| key.clone()).next().expect("the run has used a node");
+
+    // These are 5,000 runs of two jobs on each of twenty days.
+    cluster.state.usage.update(&key, |usage| usage.attempts = 200_000);
+
+    let gap = skipped(&cluster.state, DAY_MILLIS, "busy.yml");
+    assert!((10_000..20_000).contains(&gap), "{gap}");
+}

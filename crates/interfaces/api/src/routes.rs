@@ -11,7 +11,9 @@ use crate::context::Context;
 use crate::declaration::{Declaration, Operation as _};
 use crate::endpoint::{Handler, TokenHandler};
 use crate::operations::audit;
+use crate::operations::log_search::SearchLogs;
 use crate::operations::members::RemoveMember;
+use crate::operations::queue::PlanJob;
 use crate::output::Output;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
@@ -94,7 +96,8 @@ async fn call(
 /// the member that holds the agreement up.
 async fn admit_change(api: &Api, operation: &Declaration) -> Result<(), Problem> {
     let is_removal = operation.type_name == RemoveMember::DECLARATION.type_name;
-    if operation.method == Method::GET || is_removal {
+    let reads_by_post = [SearchLogs::DECLARATION.type_name, PlanJob::DECLARATION.type_name];
+    if operation.method == Method::GET || reads_by_post.contains(&operation.type_name) || is_removal {
         return Ok(());
     }
     api.wait_for_supported_release().await

@@ -1,7 +1,7 @@
 //! Gives `troupe repo` its flags and lines for the table of options.
 
 use api_model::Code;
-use api_model::dto::{self, ChosenOptions, OptionsView, PutRepoReply, RepoOptions};
+use api_model::dto::{self, ChosenOptions, PutRepoReply, RepoOptions, RepoView};
 use api_model::operations::repos::{GetRepo, PutRepo};
 use api_model::operations::stored_settings::PutRepoOptions;
 use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
@@ -83,12 +83,17 @@ fn given_value(row: &Row, matches: &ArgMatches) -> Option<Value> {
 }
 
 /// Returns the lines of `troupe repo show` for the options that the node knows.
-pub fn fields(view: &OptionsView, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+pub fn fields(repo: &RepoView, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+    // Nodes of release 0.5 name these two options only in their negations.
+    let mut values = repo.options.0.clone();
+    values.insert("shells".to_owned(), json!(!repo.shells_off));
+    values.insert("trials".to_owned(), json!(!repo.trials_off));
+
     let mut fields = Vec::new();
     for row in options::all().filter(|row| is_wanted(row.key())) {
-        let Some(value) = view.0.get(row.key()) else { continue };
+        let Some(value) = values.get(row.key()) else { continue };
         let name = if row.field.shape == Shape::List { row.key().to_owned() } else { row.flag() };
-        fields.push((name.replace(['-', '_'], " "), to_text(value)));
+        fields.push((name.replace(['-', '_'], " ").replace("setup", "set-up"), to_text(value)));
     }
     fields
 }

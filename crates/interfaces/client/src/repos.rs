@@ -320,7 +320,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ),
         ("public", repo.public.to_string()),
     ];
-    let options = repo_options::fields(&repo.options, |key| !is_access_list(key));
+    let options = repo_options::fields(repo, |key| !is_access_list(key));
     fields.extend(options.iter().map(|(name, value)| (name.as_str(), value.clone())));
     fields.push(("edition", table::or_dash(Some(repo.edition.as_str()).filter(|name| !name.is_empty()))));
     fields.extend(rights_fields(repo));

@@ -42,8 +42,7 @@ pub struct RestoreArgs {
     /// Try the backup beside the living cluster: start no job, call no forge, pool or receiver, and only read buckets.
     #[arg(long, requires = "restore", conflicts_with = "replace")]
     pub(super) drill: bool,
-    /// Skip this many run numbers, which the old cluster may have given out [default: 1000 and one for each second
-    /// since the backup].
+    /// Skip this many run numbers, which the old cluster may have given out [default: an estimate for each workflow].
     #[arg(long, requires = "restore", value_name = "COUNT")]
     run_number_gap: Option<u32>,
     #[command(flatten)]

@@ -78,7 +78,9 @@ async fn put_repo_options(call: &mut Call<'_, PutRepoOptions>) -> Result<PutRepo
 
     let entries =
         chosen.values().map(|(row, value)| (row.key().to_owned(), options::encode(row, record, value)));
-    let command = SetRepoOptions::new(repo, entries.collect());
+    // A new option's default needs no command, and so no agreement on the option's release.
+    let changes = entries.filter(|(key, entry)| entry.is_some() || record.options.contains_key(key));
+    let command = SetRepoOptions::new(repo, changes.collect());
     call.commit(command.into()).await?;
 
     let name = call.request.path_param("repo")?;

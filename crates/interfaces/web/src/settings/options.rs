@@ -2,7 +2,7 @@
 
 use api::operations::stored_settings::PutRepoOptions;
 use api::settings::{Editor, Key, Values, catalog};
-use api::{Answer, Problem};
+use api::{Answer, Code, Problem};
 use domain::{Right, Subject};
 use maud::{Markup, html};
 
@@ -83,11 +83,21 @@ pub(super) async fn save(visit: &Visit, repo: &Repository, form: &Form) -> Answe
     let saved = if is_administrator(visit) {
         edits.save(visit, form, &key(repo)).await
     } else {
-        let options = serde_json::from_value(edits.values.into()).map_err(Problem::internal)?;
-        visit.post(PutRepoOptions { repo: repo.name.to_string() }, form, &options).await.map(|_| Vec::new())
+        save_as_maintainer(visit, repo, form, edits.values).await.map(|()| Vec::new())
     };
     Ok(match saved {
         Ok(warnings) => warn_or_redirect(visit, Section::Repos, "Saved", &warnings, &repo.settings_url()),
         Err(problem) => visit.show_refusal(&dialog(visit, repo, Fields::refused(form, &problem))?, &problem),
     })
+}
+
+async fn save_as_maintainer(
+    visit: &Visit,
+    repo: &Repository,
+    form: &Form,
+    values: Values,
+) -> Result<(), Problem> {
+    let options = serde_json::from_value(values.into())
+        .map_err(|error| Problem::new(Code::Invalid, error.to_string()))?;
+    visit.post(PutRepoOptions { repo: repo.name.to_string() }, form, &options).await.map(drop)
 }

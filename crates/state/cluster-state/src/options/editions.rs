@@ -2,7 +2,7 @@
 
 use domain::{Edition, NewDefault, Repo};
 
-use super::all;
+use super::{DOCKER, ROOTLESS_DOCKER, Row, all};
 
 /// A default that a switch turns on or off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,9 @@ pub fn changes_in_edition(repo: &Repo, edition: Edition) -> Vec<EditionChange> {
     let switched = in_edition(repo, edition);
     let mut changes = Vec::new();
 
-    for row in all().filter(|row| row.value(repo) != row.value(&switched)) {
+    // An engine with root takes the place of the rootless one.
+    let has_effect = |row: &Row| row.key() != ROOTLESS_DOCKER.row.key() || !DOCKER.get(repo);
+    for row in all().filter(|row| has_effect(row) && row.value(repo) != row.value(&switched)) {
         for change in row.changes {
             let is_on = change.edition <= edition;
             if is_on != (change.edition <= repo.edition()) {

@@ -6,7 +6,7 @@ use domain::Edition::{V0_3, V0_4, V0_5};
 use domain::Release;
 
 use super::Lift::{Becomes, When};
-use super::Literal::{EmptyList, Flag, SameOwner, Text};
+use super::Literal::*;
 use super::NewSource::{Keeps, KeepsIfOff};
 use super::{Change, RepoOption, Row};
 use crate::protections::{fetches_more, shares_with_more, trusts_more_refs};

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::{ClusterState, Unavailability};
-use domain::{MachineState, NodeId, NodeName, Pool, PoolMachine, PoolSettings, Timestamp, WorkerKind};
+use domain::{
+    MachineState, NodeId, NodeName, Pool, PoolMachine, PoolSettings, Release, Timestamp, WorkerKind,
+};
 use state_machine::{Command, RemoveWorker, RetireMachine, is_used_up};
 
 use super::Demand;
@@ -90,10 +92,13 @@ impl Scaler {
         self.observe(state, demand, now);
         let gone = state.workers.iter().filter(|(id, worker)| {
             let has_left = state.nodes.get(id).is_some_and(|node| node.leave.is_some());
+            // Such a worker can never connect again, and the cluster does no work while it waits for it.
+            let is_too_old =
+                state.nodes.get(id).is_some_and(|node| !Release::from_version(&node.version).is_supported());
             let (activity, millis) = self.activity(**id, now);
             worker.kind == WorkerKind::Ephemeral
                 && activity == Activity::Absent
-                && (has_left || millis >= EPHEMERAL_MILLIS)
+                && (has_left || is_too_old || millis >= EPHEMERAL_MILLIS)
         });
         let mut commands = Vec::from_iter(gone.map(|(node, _)| Command::from(RemoveWorker { node: *node })));
         for (_, pool) in state.pools.iter() {

@@ -17,6 +17,7 @@ const MIN_GAP: u64 = 1000;
 const AGE_FACTOR: u64 = 4;
 /// Allows for days that are this many times as busy as the busiest one in the backup.
 const MARGIN: u64 = 2;
+const WORKING_DAYS_PER_MONTH: u64 = 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Counter {
@@ -91,8 +92,7 @@ impl RunNumberGaps {
     }
 }
 
-/// Counts runs, because a migration or an earlier restore may have raised the counters themselves. However busy a
-/// repository is, the state has the runs of its last day.
+/// Counts runs, because a migration or an earlier restore may have raised the counters themselves.
 fn runs_of_busiest_days(state: &ClusterState) -> BTreeMap<Counter, u64> {
     let mut days = BTreeMap::<(Counter, u64), u64>::new();
     for (_, run) in state.runs.iter() {
@@ -108,5 +108,53 @@ fn runs_of_busiest_days(state: &ClusterState) -> BTreeMap<Counter, u64> {
         let most = busiest.entry(counter).or_default();
         *most = runs.max(*most);
     }
+
+    let mut of_repos = BTreeMap::<RepoId, u64>::new();
+    for ((repo, path), runs) in runs_of_working_days(state) {
+        let most = busiest.entry(Counter::Workflow(repo, path)).or_default();
+        *most = runs.max(*most);
+        *of_repos.entry(repo).or_default() += runs;
+    }
+    for (repo, runs) in of_repos {
+        let most = busiest.entry(Counter::Repo(Some(repo))).or_default();
+        *most = runs.max(*most);
+    }
     busiest
+}
+
+/// Estimates each workflow's runs on a working day of its last two months. A busy repository has only its last day's
+/// runs in the state, and that may be a Sunday. Its usage outlasts them.
+fn runs_of_working_days(state: &ClusterState) -> BTreeMap<(RepoId, Arc<str>), u64> {
+    let mut samples = BTreeMap::<(RepoId, Arc<str>), Sample>::new();
+    for (id, run) in state.runs.iter().filter(|(_, run)| run.open_jobs == 0) {
+        let Some(repo) = run.repo else { continue };
+        let sample = samples.entry((repo, Arc::clone(&run.path))).or_default();
+        sample.runs += 1;
+        sample.attempts +=
+            state.jobs_of(*id).map(|(job, _)| state.attempts_of(job).count() as u64).sum::<u64>();
+    }
+
+    // The keys begin with the month, so the newest comes last.
+    let mut months = BTreeMap::<(RepoId, Arc<str>), Vec<u64>>::new();
+    for (key, usage) in state.usage.iter().filter(|(key, _)| !key.path.is_empty()) {
+        if let Some(repo) = key.repo.filter(|repo| state.repos.contains(repo)) {
+            months.entry((repo, Arc::clone(&key.path))).or_default().push(usage.attempts);
+        }
+    }
+
+    let mut estimates = BTreeMap::new();
+    for (workflow, months) in months {
+        let attempts = months.into_iter().rev().take(2).max().unwrap_or(0);
+        let sample = samples.get(&workflow).filter(|sample| sample.attempts > 0);
+        let runs = sample.map_or(attempts, |sample| attempts.saturating_mul(sample.runs) / sample.attempts);
+        estimates.insert(workflow, runs / WORKING_DAYS_PER_MONTH);
+    }
+    estimates
+}
+
+/// A workflow's finished runs in the state, which tell how many attempts one run takes.
+#[derive(Default)]
+struct Sample {
+    runs: u64,
+    attempts: u64,
 }
