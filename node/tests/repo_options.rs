@@ -93,3 +93,18 @@ async fn wrong_option_is_refused_by_its_name_and_null_changes_nothing() {
     assert_eq!(node.get("/v1/repos/demo").await.1, before);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_repository_in_a_file_gets_the_defaults_of_the_edition_that_it_names() {
+    let node = Alone::start().await;
+    let file =
+        "[repos.demo]\nclone_url = 'https://example.com/demo.git'\nedition = '0.3'\njob_statuses = true";
+
+    let done = troupe_with(&[&node.url("")], &node.token, &["settings", "apply", "-"], file.as_bytes()).await;
+    assert_eq!(done.code, 0, "{}", done.stderr);
+
+    let (_, repo) = node.get("/v1/repos/demo").await;
+    let found = ["reuse_setup", "combined_status", "job_statuses", "builds_merge"].map(|key| &repo[key]);
+    assert_eq!(found, [false, false, true, true], "{repo}");
+    node.stop().await;
+}

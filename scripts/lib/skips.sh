@@ -6,7 +6,7 @@
 
 list_skips() {
     skip_unless is_root "root" \
-        node/tests/docker_folders.rs::second_paths_lead_to_the_folders_whatever_the_image_has \
+        node/tests/docker_folders.rs::files_that_the_image_has_in_its_own_workspace_stay \
         node/tests/docker_folders.rs::volume_that_the_image_links_into_its_own_workspace_keeps_its_files \
         node/tests/docker_package.rs::container_image_starts_a_working_node \
         node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \

@@ -91,7 +91,7 @@ pub struct Cluster {
     /// have found each other.
     pub bootstrap_expect: usize,
     /// Edition of a new cluster, such as "0.4", for scripts that need the defaults of that release; empty means the
-    /// newest. Use the same on all nodes that form the cluster. It does not change a cluster that exists or is
+    /// newest. The nodes that form the cluster must agree on it. It does not change a cluster that exists or is
     /// restored.
     #[serde(with = "super::edition")]
     #[schemars(with = "String")]

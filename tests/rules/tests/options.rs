@@ -62,7 +62,10 @@ fn new_option_follows_the_edition_until_somebody_chooses_another_value() {
 
     LIMIT.row.set(&mut repo, &json!(7));
     assert_eq!([&repo, &options::in_edition(&repo, Edition::V0_5)].map(|repo| LIMIT.get(repo)), [7, 7]);
-    assert_eq!(LIMIT.row.reference(), "Limit something. Default: 9 from edition 0.5 on, else 5.");
+    assert_eq!(
+        LIMIT.row.reference(),
+        "Limit something. At most 100. Default: 9 from edition 0.5 on, else 5."
+    );
 }
 
 #[test]

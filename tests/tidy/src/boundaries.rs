@@ -162,10 +162,12 @@ pub fn never(file: &File) -> Vec<Violation> {
     rules.iter().flat_map(|rule| matches(file, &code, rule.pattern, rule.why)).collect()
 }
 
-/// The files that say which release has added a capability, an edition, or a version of the workers' protocol.
+/// The files that say which release has added a capability, an edition, an option, or a version of the workers' protocol.
 const RELEASE_TABLES: &[&str] = &[
     "crates/state/domain/src/capability.rs",
     "crates/state/domain/src/edition.rs",
+    "crates/state/domain/src/new_default.rs",
+    "crates/state/cluster-state/src/options/table.rs",
     "crates/jobs/workers/src/protocol.rs",
 ];
 

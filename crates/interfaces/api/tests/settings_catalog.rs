@@ -32,3 +32,11 @@ fn every_field_of_a_request_is_described() {
         assert_eq!(unknown.join(" "), exceptions, "{}", kind.pattern);
     }
 }
+
+#[test]
+fn every_option_is_described_once() {
+    for row in cluster_state::options::all() {
+        let count = REPO.fields().filter(|field| field.name == row.key()).count();
+        assert_eq!(count, 1, "{}: does the catalog have its heading?", row.key());
+    }
+}

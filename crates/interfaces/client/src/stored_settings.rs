@@ -112,7 +112,7 @@ async fn export(client: &Client, secret_names: bool, json: bool) -> Result<(), F
         .any(|table| table["edition"] == domain::Edition::V0_2.as_str())
     {
         output::warn([
-            "only a cluster that was founded with edition 0.2 takes that edition; `troupe edition upgrade` leaves it",
+            "another cluster takes this file only if it was founded with edition 0.2; to avoid that, run `troupe edition upgrade` first",
         ]);
     }
     output::warn(&export.warnings);

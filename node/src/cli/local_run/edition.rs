@@ -96,6 +96,10 @@ async fn find_repo_edition(
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(checkout.find_registered_repo(&client))).await;
     let Some(repo) = found.map_err(|_| LookupError::Timeout)?? else { return Ok(None) };
 
+    // Releases before 0.4 name no edition.
+    if repo.edition.is_empty() {
+        return Ok(Some((repo, Edition::V0_3)));
+    }
     let edition =
         repo.edition.parse().map_err(|source| LookupError::Unknown { name: repo.edition.clone(), source })?;
     Ok(Some((repo, edition)))

@@ -25,8 +25,8 @@ pub struct OptionsView(pub Map<String, Value>);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    #[error("unknown field `{0:.100}`")]
-    Unknown(String),
+    #[error("unknown field `{key:.100}`")]
+    Unknown { key: String },
     #[error("{key}: expected {}", shape.expectation())]
     WrongShape { key: &'static str, shape: Shape },
     #[error("only an administrator of the cluster may change `{0}`")]
@@ -54,7 +54,7 @@ impl TryFrom<Map<String, Value>> for ChosenOptions {
 
     fn try_from(mut values: Map<String, Value>) -> Result<Self, OptionError> {
         for (key, value) in &values {
-            let row = options::find(key).ok_or_else(|| OptionError::Unknown(key.clone()))?;
+            let row = options::find(key).ok_or_else(|| OptionError::Unknown { key: key.clone() })?;
             if !value.is_null() && !row.field.shape.accepts(value) {
                 return Err(OptionError::WrongShape { key: row.key(), shape: row.field.shape });
             }
@@ -108,16 +108,18 @@ fn property(row: &Row, is_nullable: bool, description: &str) -> (String, Value) 
     let (name, mut schema) = match row.field.shape {
         Shape::Flag => ("boolean", json!({})),
         Shape::Number(limit) => ("integer", json!({ "minimum": 0, "maximum": limit })),
-        Shape::Choice(all) => {
-            let choices = all.iter().map(Some).chain(is_nullable.then_some(None));
-            ("string", json!({ "enum": Vec::from_iter(choices) }))
-        }
+        Shape::Choice(all) => ("string", json!({ "enum": all })),
         Shape::List => ("array", json!({ "items": { "type": "string" } })),
         Shape::Table(_) => ("object", json!({})),
         Shape::Text | Shape::Secret => ("string", json!({})),
     };
 
-    schema["type"] = if is_nullable { json!([name, "null"]) } else { json!(name) };
+    schema["type"] = name.into();
+    match row.field.shape {
+        Shape::Choice(_) if is_nullable => schema = json!({ "anyOf": [schema, { "type": "null" }] }),
+        _ if is_nullable => schema["type"] = json!([name, "null"]),
+        _ => {}
+    }
     schema["description"] = description.into();
     (row.key().to_owned(), schema)
 }

@@ -14,7 +14,7 @@ pub const STATUS_FORGES: [&str; 6] =
     ["github", "gitlab", "gitea", "forgejo", "bitbucket", "bitbucket-data-center"];
 
 /// A repository to register or to change. Unless a field says otherwise, an existing repository keeps the
-/// values of omitted fields.
+/// values of omitted fields. Maintainers change their options with `PUT /v1/options/{repo}` instead.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 // `options` gets all other fields, and refuses those that it does not know.
 #[schemars(deny_unknown_fields)]

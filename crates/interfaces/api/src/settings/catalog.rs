@@ -1,6 +1,7 @@
 //! Describes every stored setting, except the options in `cluster_state::options`.
 //! docs/internals/add-a-setting.md says how to add one.
 
+use cluster_state::options::LABELS;
 use domain::WebhookFormat;
 
 use super::Editor::Nobody;
@@ -34,7 +35,8 @@ kinds! {
     QUEUE_GROUP: "queue.groups.*", Queue, "group limits", [("", MEMBERS), ("", WEIGHT), ("", LIMITS), ("", JOB_SIZE)];
     QUEUE_LABEL: "queue.labels.*", Queue, "label limits", [("", &[JOBS_AT_ONCE, STARTS]), ("", JOB_SIZE)];
     QUEUE_POOL: "queue.pools.*", Queue, "pool placement", [("", PLACEMENT)];
-    REPO: "repos.*", Repo, "repository", [("Runs", RUNS), ("Registration", REGISTRATION), ("", REPO_STATE)];
+    REPO: "repos.*", Repo, "repository",
+        [("Runs", RUNS), ("Checks", &[]), ("Trust", &[]), ("Registration", REGISTRATION), ("", REPO_STATE)];
     REPO_VARIABLE: "repos.*.variables.*", Variable, "variable", [("", VARIABLE)];
     REPO_SECRET: "repos.*.secrets.*", Secret, "secret", [("", SECRET)];
     REPO_NOTIFICATION: "repos.*.notifications.*", NotificationRule, "notification rule", [("", RULE)];
@@ -52,7 +54,9 @@ const PATTERNS: &str = "Names such as acme/web, or prefixes such as acme/*.";
 const EDITION: Field =
     Field::new("edition", Text, "Edition", "The release whose defaults apply, such as 0.5.");
 
-const RUNS: &[Field] = &[Field::new("enabled", Flag, "Enabled", "The repository starts runs."), EDITION];
+/// The audit log lists fields in this order, in which release 0.5 has put the labels here.
+const RUNS: &[Field] =
+    &[Field::new("enabled", Flag, "Enabled", "The repository starts runs."), LABELS.row.field, EDITION];
 
 /// A repository that was enabled through a connection gets these from there.
 pub const REGISTRATION: &[Field] = &[

@@ -1,7 +1,7 @@
 //! The types that describe a setting.
 
 use cluster_state::Field;
-use cluster_state::options::{self, Row};
+use cluster_state::options;
 
 /// Says which commands store a kind. A topic may depend on those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,34 +28,24 @@ pub struct Kind {
     pub topic: Topic,
     /// Completes "Add ..." and "Change ...".
     pub noun: &'static str,
-    /// The fields that are not options of a repository, in groups with a heading. The heading may be empty.
+    /// The fields, in groups with a heading, which may be empty. Read them with [`Kind::groups`].
     pub(super) own_groups: &'static [(&'static str, &'static [Field])],
 }
 
 impl Kind {
-    fn option_groups(&self) -> &'static [(&'static str, &'static [&'static Row])] {
-        if self.topic == Topic::Repo { options::GROUPS } else { &[] }
-    }
-
-    /// Returns all fields, in groups with a heading.
-    pub fn groups(&self) -> Vec<(&'static str, Vec<&'static Field>)> {
-        let mut groups = Vec::new();
-        for (heading, rows) in self.option_groups() {
-            groups.push((*heading, Vec::from_iter(rows.iter().map(|row| &row.field))));
-        }
-
-        for (heading, fields) in self.own_groups {
-            match groups.iter_mut().find(|(known, _)| known == heading && !known.is_empty()) {
-                Some((_, known)) => known.extend(*fields),
-                None => groups.push((*heading, Vec::from_iter(*fields))),
-            }
-        }
-        groups
+    /// Returns the fields in groups with a heading. A repository's groups begin with the options under that heading.
+    pub fn groups(&self) -> impl Iterator<Item = (&'static str, Vec<&'static Field>)> + use<> {
+        let has_options = self.topic == Topic::Repo;
+        self.own_groups.iter().map(move |(heading, own)| {
+            let rows = options::GROUPS.iter().filter(|(of_rows, _)| has_options && of_rows == heading);
+            let options = rows.flat_map(|(_, rows)| *rows).map(|row| &row.field);
+            let unplaced = options.filter(|field| !own.iter().any(|one| one.name == field.name));
+            (*heading, unplaced.chain(*own).collect())
+        })
     }
 
     pub fn fields(&self) -> impl Iterator<Item = &'static Field> + use<> {
-        let options = self.option_groups().iter().flat_map(|(_, rows)| *rows).map(|row| &row.field);
-        options.chain(self.own_groups.iter().flat_map(|(_, fields)| *fields))
+        self.groups().flat_map(|(_, fields)| fields)
     }
 
     pub fn field(&self, name: &str) -> Option<&'static Field> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_state::{Field, options};
 use domain::{
     CloneCredential, ConnectionSettings, ListTarget, ListedJobs, NamedScope, NotificationRule,
     NotificationTarget, Policy, RepoSettings, SettingChange, Shadow, StoredSetting,
@@ -139,7 +140,7 @@ fn repo_view(settings: &RepoSettings) -> Value {
         "shadow": shadow,
         "disabled_workflows": settings.disabled_workflows,
     });
-    for row in cluster_state::options::all() {
+    for row in options::all() {
         view[row.key()] = row.choice(repo);
     }
 
@@ -211,7 +212,9 @@ pub(crate) fn describe_changes(changes: &[SettingChange]) -> Vec<SettingChangeVi
             let value = |entries: &Entries, name: &str| {
                 entries.get(key).and_then(|values| values.get(name)).cloned().unwrap_or_default()
             };
-            let fields = key.kind().fields().map(|field| FieldChange {
+            let is_listed =
+                |field: &&Field| action == SettingAction::Changed || !is_unset_option(change, field);
+            let fields = key.kind().fields().filter(is_listed).map(|field| FieldChange {
                 name: field.name.to_owned(),
                 old: value(&before, field.name),
                 new: value(&after, field.name),
@@ -226,4 +229,12 @@ pub(crate) fn describe_changes(changes: &[SettingChange]) -> Vec<SettingChangeVi
         }
     }
     views
+}
+
+/// A repository that is added or removed lists only what it stores. So a new option changes no old audit record.
+fn is_unset_option(change: &SettingChange, field: &Field) -> bool {
+    let Some(StoredSetting::Repo(settings)) = change.new.as_ref().or(change.old.as_ref()) else {
+        return false;
+    };
+    options::find(field.name).is_some_and(|row| !row.is_stored(&settings.repo))
 }

@@ -25,6 +25,7 @@ pub(crate) struct SettingForm {
 pub(crate) struct Edits {
     pub(crate) values: Values,
     secrets: Values,
+    warnings: Vec<String>,
 }
 
 impl SettingForm {
@@ -78,6 +79,9 @@ impl SettingForm {
                 EMPTY_LIST if is_optional_list(field) => parse(field.name, field.shape, "")?,
                 _ => parse(field.name, field.shape, typed)?,
             };
+            if is_list(field) {
+                edits.warnings.extend(warn_of_commas(field, typed, &input_text(field, &self.stored)));
+            }
             let changed = if field.shape == Shape::Secret { &mut edits.secrets } else { &mut edits.values };
             changed.insert(field.name.to_owned(), value);
         }
@@ -95,7 +99,8 @@ impl Edits {
             replace_secrets: true,
             ..WantedSettings::default()
         };
-        apply(visit, form, wanted).await.map_err(|mut problem| {
+        let applied = apply(visit, form, wanted).await.map(|warnings| [self.warnings, warnings].concat());
+        applied.map_err(|mut problem| {
             // The form shows labels, not the keys of the file.
             for field in key.kind().fields() {
                 problem.detail =
@@ -124,6 +129,13 @@ pub(crate) fn inputs(kind: &Kind, names: &[&str], stored: &Value, fields: Fields
 
 fn is_list(field: &Field) -> bool {
     matches!(field.shape, Shape::List | Shape::Table(_))
+}
+
+/// A name may have a comma, but whoever types one may also mean two entries.
+fn warn_of_commas(field: &Field, typed: &str, shown: &str) -> Vec<String> {
+    let new = entries(typed).filter(|entry| entry.contains(',') && !entries(shown).any(|old| old == *entry));
+    new.map(|entry| format!("{}: {entry:.100} is one entry; put each entry on its own line", field.label))
+        .collect()
 }
 
 fn is_optional_list(field: &Field) -> bool {

@@ -43,7 +43,7 @@ pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     // Show what applies, also if the edition has chosen it.
     values.extend(repo.view.options.0.clone().into_iter().filter(|(_, value)| !value.is_null()));
     // A connection's repository has no values for its registration.
-    let groups = catalog::REPO.groups().into_iter().filter(|(heading, fields)| {
+    let groups = catalog::REPO.groups().filter(|(heading, fields)| {
         !heading.is_empty() && fields.iter().any(|field| values.contains_key(field.name))
     });
     html! {

@@ -250,7 +250,11 @@ impl Row {
 
         let editors =
             if self.field.editor == Editor::Maintainer { " Maintainers may change it." } else { "" };
-        format!("{} Default: {}.{editors}", self.field.help, defaults.join(", else "))
+        let limit = match self.field.shape {
+            Shape::Number(limit) => format!(" At most {limit}."),
+            _ => String::new(),
+        };
+        format!("{}{limit} Default: {}.{editors}", self.field.help, defaults.join(", else "))
     }
 
     /// Returns the effect of a change that lifts the option's protection.

@@ -25,6 +25,12 @@ impl Row {
         released_fields::read(repo, self.key()).or_else(entry).unwrap_or_else(|| self.default_for(repo))
     }
 
+    /// Returns false if the record says nothing of the option.
+    #[must_use]
+    pub fn is_stored(&self, repo: &Repo) -> bool {
+        repo.options.contains_key(self.key()) || released_fields::read(repo, self.key()).is_some()
+    }
+
     /// Stores a value that has the row's shape.
     pub fn set(&self, repo: &mut Repo, value: &Value) {
         let entry = encode(self, repo, value);

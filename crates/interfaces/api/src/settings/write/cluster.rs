@@ -26,6 +26,11 @@ impl Writer<'_> {
         if repo.and_then(|id| self.queries.repo(id)).is_some_and(|repo| repo.edition() == to) {
             return Ok(());
         }
+        if to < Edition::V0_3 {
+            let why = "nothing goes back to 0.2, because that would lift protections; name a later edition, or found the \
+                       cluster with `troupe init --edition 0.2`";
+            return Err(Problem::invalid("edition", why));
+        }
         self.commit(
             SwitchEdition { to, includes_cluster: repo.is_none(), repos: Vec::from_iter(repo) }.into(),
         )
