@@ -248,6 +248,13 @@ impl Connection {
         Ok(self.pending_exchange.run(open).await?.link)
     }
 
+    /// Opens a link for the next call, unless there is one. Sends no request.
+    pub(crate) async fn connect(&mut self) -> io::Result<()> {
+        let link = self.take_link().await?;
+        self.idle_link = Some(IdleLink { link, last_used: Instant::now() });
+        Ok(())
+    }
+
     /// Sends one request and waits at most `limit` for the response. The timer starts once there is a link.
     pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
         self.frame_buffer.put(request).map_err(CallError::NotSent)?;

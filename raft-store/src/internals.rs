@@ -59,7 +59,11 @@ pub mod options {
 }
 
 pub mod proposer {
-    pub use crate::proposer::{MAX_BATCH, MAX_PENDING, gather};
+    pub use crate::proposer::{MAX_BATCH, MAX_PENDING, gather, result_of_repeat};
+}
+
+pub mod read_index {
+    pub use crate::read_index::{ReadIndexSource, ReadQueue};
 }
 
 pub mod quarantine {

@@ -42,6 +42,7 @@ mod planted;
 mod proposer;
 mod quarantine;
 pub mod random;
+mod read_index;
 pub mod recovery;
 pub mod replica;
 mod runtime;

@@ -1,8 +1,9 @@
 //! Writes commands to the log in batches. The leader appends them itself; other nodes forward them to the
 //! leader.
 //!
-//! A command that may have reached the log is reported as `Unknown` and is never retried here. A command that
-//! certainly did not reach the log is retried until its deadline.
+//! A command that may have reached the log is reported as `Unknown` and is not sent again, unless the
+//! state recognises a second copy ([`Command::target_if_repeatable`]). A command that certainly did not reach
+//! the log is retried until its deadline.
 //!
 //! Callers put commands into a queue, [`Proposals`]. The [`Proposer`] task takes batches from it, and starts
 //! a [`BatchSender`] for each. On the leader, every batch ends in [`write()`], whether it is local or was
@@ -11,16 +12,17 @@
 //! The *agreed release* is the release of Troupe that all members support, as the replicated state records
 //! it.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use domain::{LogIndex, Reply, limits};
+use domain::{KeyTarget, Reply, limits};
 use futures::StreamExt;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::WriteOption;
-use openraft::{ReadPolicy, ServerState};
 use state_machine::{Command, Entry};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -37,7 +39,7 @@ use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
 use crate::outcome::{Committed, ProposeError};
 use crate::planted::{self, Bug};
 use crate::state_machine::{RaftHandle, View};
-use crate::status::Leadership;
+use crate::status::{Leadership, until_replaced};
 use crate::types::{NodeAddress, Proposal};
 use crate::wire::{ProposalResult, Request, Response};
 
@@ -70,7 +72,18 @@ pub(crate) struct PendingProposal {
     size: u64,
     /// When retries stop. This is [`REPLY_MARGIN`] before the caller's own timeout.
     deadline: Instant,
-    answer: oneshot::Sender<Result<Committed, ProposeError>>,
+    /// None once the caller has its answer.
+    answer: Option<oneshot::Sender<Result<Committed, ProposeError>>>,
+}
+
+impl PendingProposal {
+    /// Answers the caller, unless it has an answer already.
+    fn finish(&mut self, result: Result<Committed, ProposeError>) {
+        if let Some(answer) = self.answer.take() {
+            // Ignore a send error: it only means that the caller stopped waiting.
+            drop(answer.send(result));
+        }
+    }
 }
 
 /// Hands commands to a [`Proposer`]. Clones share the queue.
@@ -100,11 +113,47 @@ impl Proposals {
             return Err(ProposeError::TooLarge { size: size as usize, limit });
         }
 
-        let (answer, committed) = oneshot::channel();
         let since = Instant::now();
-        let caller_deadline = since + self.timeout;
+        let deadline = since + self.timeout;
+        let target = command.target_if_repeatable();
         let request = PendingCommand { command: Arc::new(command), bearer };
-        let pending = PendingProposal { request, size, deadline: caller_deadline - REPLY_MARGIN, answer };
+
+        let mut result = self.send_once(request.clone(), size, deadline).await;
+        if let (Err(ProposeError::Unknown), Some(target)) = (&result, target) {
+            // Boxed, because this case is rare and would make every caller's future larger.
+            result = result_of_repeat(target, Box::pin(self.repeat(request, size, deadline)).await);
+        }
+
+        metrics::histogram!(PROPOSE_SECONDS).record(since.elapsed());
+        result
+    }
+
+    /// Sends a command again until its result is known, or the time is up.
+    async fn repeat(
+        &self,
+        request: PendingCommand,
+        size: u64,
+        deadline: Instant,
+    ) -> Result<Committed, ProposeError> {
+        while Instant::now() + REPLY_MARGIN < deadline {
+            match self.send_once(request.clone(), size, deadline).await {
+                Err(ProposeError::Unknown) => tokio::time::sleep(MAX_RETRY_DELAY).await,
+                known => return known,
+            }
+        }
+        Err(ProposeError::Unknown)
+    }
+
+    /// Queues a command, which then reaches the log at most once.
+    async fn send_once(
+        &self,
+        request: PendingCommand,
+        size: u64,
+        caller_deadline: Instant,
+    ) -> Result<Committed, ProposeError> {
+        let (answer, committed) = oneshot::channel();
+        let deadline = caller_deadline - REPLY_MARGIN;
+        let pending = PendingProposal { request, size, deadline, answer: Some(answer) };
 
         // If the queue stays full until the deadline, the command has certainly not reached the log.
         tokio::time::timeout_at(caller_deadline, self.pending.send(pending))
@@ -112,14 +161,32 @@ impl Proposals {
             .map_err(|_| ProposeError::Unavailable)?
             .map_err(|_| ProposeError::Stopped)?;
 
-        let result = match tokio::time::timeout_at(caller_deadline, committed).await {
+        match tokio::time::timeout_at(caller_deadline, committed).await {
             Ok(Ok(result)) => result,
             // The command may be in flight, so its outcome is unknown.
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
-        };
-        metrics::histogram!(PROPOSE_SECONDS).record(since.elapsed());
-        result
+        }
     }
+}
+
+/// Returns the caller's result for a command that was repeated. `target` is what the command creates.
+///
+/// # Errors
+/// Every failure and refusal becomes [`ProposeError::Unknown`], because the first copy may still count.
+pub fn result_of_repeat(
+    target: KeyTarget,
+    repeated: Result<Committed, ProposeError>,
+) -> Result<Committed, ProposeError> {
+    let mut committed = repeated.map_err(|_| ProposeError::Unknown)?;
+
+    // The caller has asked only once, so what its own first copy has created is no duplicate.
+    match &mut committed.reply {
+        Reply::Run { id, duplicate, .. } => *duplicate &= target != KeyTarget::Run(*id),
+        Reply::Delivery { id, duplicate } => *duplicate &= target != KeyTarget::Delivery(*id),
+        Reply::Refused(_) => return Err(ProposeError::Unknown),
+        _ => {}
+    }
+    Ok(committed)
 }
 
 /// Returns the largest encoded size that this kind of command may have, in bytes.
@@ -264,16 +331,6 @@ async fn append(
     answers
 }
 
-/// Returns the index that a linearizable read must wait for. Fails unless this node leads.
-pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
-    if planted::is(Bug::StaleRead) {
-        return Ok(0);
-    }
-
-    let (read, _) = raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(|e| e.to_string())?;
-    Ok(read.log_id().index)
-}
-
 /// The task that batches queued commands and sends each caller exactly one result.
 pub(crate) struct Proposer {
     /// None in a client outside the cluster, which forwards every command to the leader.
@@ -395,8 +452,8 @@ impl BatchSender {
                 let view = &self.connector.view;
                 write(raft, view, &self.clock, space, CommandOrigin::Here, groups, last_deadline(&batch))
                     .await
-            } else if let Some((leader, address)) = &leadership.leader {
-                self.forward(*leader, address.clone(), groups).await
+            } else if let Some(leader) = leadership.leader {
+                self.forward(leadership.term, leader, groups, &mut batch).await
             } else {
                 vec![ProposalResult::NotLeader; batch.len()]
             };
@@ -408,20 +465,41 @@ impl BatchSender {
         }
     }
 
-    /// Sends the commands to another node that leads. Returns one result for each command.
+    /// Sends the batch, as `groups`, to another node that leads in `term`. Returns one result for each
+    /// command.
     async fn forward(
         &mut self,
-        leader: u64,
-        address: NodeAddress,
+        term: u64,
+        (leader, address): (u64, NodeAddress),
         groups: Vec<CommandGroup>,
+        batch: &mut [PendingProposal],
     ) -> Vec<ProposalResult> {
-        let count = groups.iter().map(|(_, commands)| commands.len()).sum();
+        let count = batch.len();
         let mut connection = match self.connection.take() {
             Some(kept) if kept.leader == leader => kept.connection,
             _ => Connection::new(self.connector.clone(), leader, address),
         };
 
-        match connection.call(&Request::ProposeFor(groups), self.forward_timeout).await {
+        // Connect in a step of its own: until the request is sent, any command may go to a new leader.
+        let connected = tokio::select! {
+            biased;
+            () = until_replaced(self.leadership.clone(), term) => return vec![ProposalResult::NotLeader; count],
+            connected = connection.connect() => connected,
+        };
+
+        let request = Request::ProposeFor(groups);
+        let called = match connected {
+            Ok(()) => tokio::select! {
+                biased;
+                called = connection.call(&request, self.forward_timeout) => called,
+                () = self.until_abandoned(term, batch) => {
+                    Err(CallError::NoAnswer(io::Error::other("another leader was elected")))
+                }
+            },
+            Err(error) => Err(CallError::NotSent(error)),
+        };
+
+        match called {
             Ok(Response::ProposalResult(answers)) if answers.len() == count => {
                 self.connection = Some(LeaderConnection { leader, connection });
                 answers
@@ -441,6 +519,25 @@ impl BatchSender {
                 tracing::warn!(%error, count, "no answer from the leader; outcome unknown");
                 vec![ProposalResult::Unknown; count]
             }
+        }
+    }
+
+    /// Resolves when a batch that is sent now should stop waiting for the leader of `term`. As soon as a new
+    /// leader is known, it releases the commands that can be repeated.
+    async fn until_abandoned(&self, term: u64, batch: &mut [PendingProposal]) {
+        let sent_at = Instant::now();
+        until_replaced(self.leadership.clone(), term).await;
+
+        for pending in &mut *batch {
+            if pending.request.command.target_if_repeatable().is_some() {
+                pending.finish(Err(ProposeError::Unknown));
+            }
+        }
+
+        // A leader that has handed over answers a moment after its successor is known. So the other commands
+        // get one election timeout in all. If the leader fell silent, the election has used that time up.
+        if batch.iter().any(|pending| pending.answer.is_some()) {
+            tokio::time::sleep_until(sent_at + self.connector.connect_timeout).await;
         }
     }
 }
@@ -481,7 +578,7 @@ fn last_deadline(batch: &[PendingProposal]) -> Instant {
 /// Sends each final result to its caller. Returns the commands that got `NotLeader` and must be retried.
 fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Vec<PendingProposal> {
     let mut retries = Vec::new();
-    for (pending, answer) in batch.into_iter().zip(answers) {
+    for (mut pending, answer) in batch.into_iter().zip(answers) {
         let result = match answer {
             ProposalResult::Committed { index, reply } => Ok(Committed { index, reply }),
             ProposalResult::Unknown => Err(ProposeError::Unknown),
@@ -489,12 +586,11 @@ fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Ve
             ProposalResult::NotYet { needed, release } => Err(ProposeError::NotYet { needed, release }),
             ProposalResult::Denied(why) => Err(ProposeError::Denied { why }),
             ProposalResult::NotLeader => {
-                retries.push(pending);
+                retries.extend(pending.answer.is_some().then_some(pending));
                 continue;
             }
         };
-        // Ignore a send error: it only means that the caller stopped waiting.
-        drop(pending.answer.send(result));
+        pending.finish(result);
     }
     retries
 }
@@ -503,8 +599,8 @@ fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Ve
 fn fail_expired(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
     let now = Instant::now();
     let (expired, rest): (Vec<_>, Vec<_>) = batch.into_iter().partition(|pending| pending.deadline <= now);
-    for pending in expired {
-        drop(pending.answer.send(Err(ProposeError::Unavailable)));
+    for mut pending in expired {
+        pending.finish(Err(ProposeError::Unavailable));
     }
     rest
 }

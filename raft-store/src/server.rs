@@ -32,8 +32,8 @@ use crate::clock::ClusterClock;
 use crate::disk::blocking;
 use crate::disk_space::Space;
 use crate::members::{Members, MembersReply, MembersRequest};
-use crate::proposer;
 use crate::quarantine::{self, Quarantine};
+use crate::read_index::read_index;
 use crate::snapshot::SnapshotFile;
 use crate::snapshot_dir::SnapshotDir;
 use crate::state_machine::{RaftHandle, View};
@@ -204,7 +204,7 @@ impl Server {
                 machine: self.clock.machine_time(),
                 cluster: self.clock.confirmed_time(),
             }),
-            Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
+            Request::ReadIndex => Response::ReadIndex(read_index(&self.raft).await),
             Request::Members(MembersRequest::Standing { cluster_addr }) => {
                 let status = self.members.membership_status(hello, &cluster_addr).await;
                 Response::Members(MembersReply::Standing(status))

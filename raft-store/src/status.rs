@@ -2,6 +2,7 @@
 
 use domain::{LogIndex, NodeId};
 use openraft::{RaftMetrics, ServerState};
+use tokio::sync::watch;
 
 use crate::types::{NodeAddress, TypeConfig};
 
@@ -13,6 +14,14 @@ pub struct Leadership {
     pub leader: Option<(u64, NodeAddress)>,
     /// Whether this node is the leader.
     pub is_me: bool,
+}
+
+/// Resolves once this node knows the leader of a later term than `term`.
+pub(crate) async fn until_replaced(mut leadership: watch::Receiver<Leadership>, term: u64) {
+    let is_closed = leadership.wait_for(|now| now.term > term && now.leader.is_some()).await.is_err();
+    if is_closed {
+        std::future::pending::<()>().await;
+    }
 }
 
 /// This node's Raft status, for status reports and metrics.

@@ -2,7 +2,7 @@
 
 mod open;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,19 +17,22 @@ use tokio_util::task::TaskTracker;
 use crate::authorization::Bearer;
 use crate::changes::Changes;
 use crate::clock::ClusterClock;
-use crate::connection::{Connection, Connector};
+use crate::connection::Connector;
 use crate::members::Members;
 use crate::options::Timings;
 use crate::outcome::{Committed, ProposeError};
-use crate::proposer::{Proposals, read_index};
+use crate::proposer::Proposals;
 use crate::quarantine::Quarantine;
+use crate::read_index::ReadQueue;
 use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, Status};
-use crate::wire::{Request, Response};
 use crate::{Space, View};
 
-/// How long a linearizable read waits before retrying while no leader answers.
-const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How long [`Store::catch_up`] waits. With the default timings, this covers an election.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long it waits on a node that is in contact with no leader. The node may be in a hand-over, or may have
+/// stood still itself, and then it finds the leader at once.
+const LEADERLESS_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long shutdown waits for background tasks to release the log after Raft has stopped.
 const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +48,9 @@ pub(crate) struct Inner {
     view: View,
     connector: Connector,
     proposals: Proposals,
+    reads: ReadQueue,
+    /// Whether the last [`Store::catch_up`] found no leader. Later ones then do not wait until there is one.
+    has_missed_leader: AtomicBool,
     leadership: watch::Receiver<Leadership>,
     timings: Timings,
     shutdown: CancellationToken,
@@ -154,50 +160,37 @@ impl Store {
     /// # Errors
     /// [`ProposeError::Unavailable`] when no leader answers in time.
     pub async fn linearizable(&self) -> Result<LogIndex, ProposeError> {
+        self.linearizable_within(self.inner.timings.propose).await
+    }
+
+    /// Like [`Self::linearizable`], for a caller that goes on with the state that this node has if no leader
+    /// answers. Waits only briefly. Returns whether this node has caught up.
+    pub async fn catch_up(&self) -> bool {
+        let has_leader = self.live_leader().is_some();
+        if !has_leader && self.inner.has_missed_leader.load(Ordering::Relaxed) {
+            return false;
+        }
+
+        let limit = if has_leader { CATCH_UP_TIMEOUT } else { LEADERLESS_CATCH_UP_TIMEOUT };
+        let has_caught_up = self.linearizable_within(limit).await.is_ok();
+        let has_missed_leader = !has_caught_up && self.live_leader().is_none();
+        self.inner.has_missed_leader.store(has_missed_leader, Ordering::Relaxed);
+        has_caught_up
+    }
+
+    async fn linearizable_within(&self, limit: Duration) -> Result<LogIndex, ProposeError> {
         let read = async {
-            let index = self.wait_for_read_index().await?;
+            let index = self.inner.reads.wait().await;
             let mut applied = self.applied();
             applied.wait_for(|now| *now >= index).await.map_err(|_| ProposeError::Stopped)?;
             Ok(index)
         };
-        tokio::time::timeout(self.inner.timings.propose, read).await.unwrap_or(Err(ProposeError::Unavailable))
-    }
 
-    /// Asks for the *read index*, the log index that a linearizable read must wait for, until a leader
-    /// answers. One try is not enough: the leader may be changing, or may not know yet that it leads.
-    async fn wait_for_read_index(&self) -> Result<LogIndex, ProposeError> {
-        let mut leadership = self.leadership();
-        loop {
-            leadership.mark_unchanged();
-            match self.ask_for_read_index().await {
-                Err(ProposeError::Unavailable) => {}
-                answer => return answer,
-            }
-
-            if let Ok(Err(_closed)) = tokio::time::timeout(READ_RETRY_DELAY, leadership.changed()).await {
-                return Err(ProposeError::Stopped);
-            }
+        tokio::select! {
+            biased;
+            () = self.inner.shutdown.cancelled() => Err(ProposeError::Stopped),
+            read = tokio::time::timeout(limit, read) => read.unwrap_or(Err(ProposeError::Unavailable)),
         }
-    }
-
-    /// Asks the leader once for the index that a linearizable read must wait for.
-    async fn ask_for_read_index(&self) -> Result<LogIndex, ProposeError> {
-        let leadership = self.inner.leadership.borrow().clone();
-        let answer = if leadership.is_me {
-            read_index(&self.inner.raft).await
-        } else {
-            let (leader, address) = leadership.leader.ok_or(ProposeError::Unavailable)?;
-            let mut connection = Connection::new(self.inner.connector.clone(), leader, address);
-            match connection.call(&Request::ReadIndex, self.inner.timings.propose).await {
-                Ok(Response::ReadIndex(index)) => index,
-                _ => return Err(ProposeError::Unavailable),
-            }
-        };
-
-        answer.map_err(|why| {
-            tracing::debug!(why, "linearizable read failed");
-            ProposeError::Unavailable
-        })
     }
 
     /// Returns a message for operators while this node's log may lack acknowledged entries, otherwise None.

@@ -120,24 +120,31 @@ impl Routes {
 }
 
 async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
+    let mut request = match request {
+        Ok(request) => request.with_memory_budget(&api.body_memory),
+        Err(problem) => return api::response::problem(problem),
+    };
+    api.catch_up_for(&mut request).await;
+    let may_be_stale = request.may_be_stale;
+
     let below_prefix = |page| web::path_prefix::add(api.http.public_origin_and_path().1, page).boxed();
-    match request.map(|request| request.with_memory_budget(&api.body_memory)) {
-        Ok(request) if web::serves(&request) => {
-            below_prefix(web::answer(api.clone(), request).boxed().await).await
-        }
-        Ok(request) => {
-            let is_api = request.segments.first().is_some_and(|root| root == "v1");
-            let wants_page =
-                !is_api && request.header("accept").is_some_and(|types| types.contains("text/html"));
-            match api::route(api, request).await {
-                Err(problem) if wants_page && problem.code == api::Code::NoRoute => {
-                    below_prefix(web::not_found()).await
-                }
-                answer => answer.unwrap_or_else(api::response::problem),
+    let mut response = if web::serves(&request) {
+        below_prefix(web::answer(api.clone(), request).boxed().await).await
+    } else {
+        let is_api = request.segments.first().is_some_and(|root| root == "v1");
+        let wants_page = !is_api && request.header("accept").is_some_and(|types| types.contains("text/html"));
+        match api::route(api, request).await {
+            Err(problem) if wants_page && problem.code == api::Code::NoRoute => {
+                below_prefix(web::not_found()).await
             }
+            answer => answer.unwrap_or_else(api::response::problem),
         }
-        Err(problem) => api::response::problem(problem),
+    };
+
+    if may_be_stale {
+        response.headers_mut().insert(api::STALE_HEADER, HeaderValue::from_static("true"));
     }
+    response
 }
 
 fn add_headers(api: &Api, request_id: &str, headers: &mut HeaderMap) {

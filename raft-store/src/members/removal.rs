@@ -92,7 +92,7 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
 
 impl Members {
     /// Returns how long a node may go without contact before it counts as cut off.
-    pub(super) fn silent_after(&self) -> Duration {
+    pub(crate) fn silent_after(&self) -> Duration {
         self.timings.election * CUT_OFF_ELECTION_TIMEOUTS
     }
 

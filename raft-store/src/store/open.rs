@@ -1,6 +1,7 @@
 //! Starts a store: opens its files, starts Raft, and spawns its background tasks.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use common::tasks::TaskBoard;
@@ -22,6 +23,7 @@ use crate::network::Network;
 use crate::options::{OpenError, Options, config};
 use crate::proposer::{Proposals, Proposer};
 use crate::quarantine::{self, Quarantine};
+use crate::read_index::{CurrentLeader, ReadQueue};
 use crate::server::{Server, SnapshotReceiver};
 use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, Status};
@@ -171,7 +173,7 @@ impl Store {
         };
         tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
 
-        // Take proposals.
+        // Take proposals and reads.
         let (proposals, pending) = Proposals::channel(timings.propose);
         let proposer = Proposer {
             raft: Some(raft.clone()),
@@ -183,6 +185,16 @@ impl Store {
         };
         tasks.spawn(proposer.run(pending, shutdown.clone()));
 
+        let reads = ReadQueue::default();
+        let leader = CurrentLeader {
+            raft: raft.clone(),
+            connector: connector.clone(),
+            leadership: leadership.clone(),
+            timeout: members.silent_after(),
+            connection: None,
+        };
+        tasks.spawn(until_shutdown(shutdown.clone(), reads.clone().serve(leader)));
+
         let hand_over =
             members::hand_over_on_low_disk(space.clone(), leadership.clone(), Arc::clone(&members));
         tasks.spawn(until_shutdown(shutdown.clone(), hand_over));
@@ -192,6 +204,8 @@ impl Store {
             view,
             connector: connector.clone(),
             proposals,
+            reads,
+            has_missed_leader: AtomicBool::new(false),
             leadership,
             timings,
             shutdown,

@@ -20,6 +20,7 @@ mod proposer;
 mod quarantine;
 mod quarantine_rules;
 mod random;
+mod read_index;
 mod server;
 mod snapshot_dir;
 mod snapshot_trigger;

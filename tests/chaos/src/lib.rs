@@ -29,6 +29,7 @@ pub mod round;
 pub mod stored;
 pub mod submits;
 pub mod upload;
+pub mod visibility;
 pub mod work;
 pub mod workload;
 pub mod world;

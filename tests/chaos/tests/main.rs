@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod absence;
+mod any_peer;
 mod audit;
 mod backup;
 mod browser;

@@ -8,7 +8,7 @@ use chaos::cluster::{Cluster, NO_ACTIONS, Plan};
 use chaos::push::{Webhook, register, run_of};
 use chaos::stored::until_copied;
 use chaos::submits::Submits;
-use chaos::{released, until};
+use chaos::{released, until, visibility};
 use fixtures::GitServer;
 use reqwest::Method;
 use serde_json::json;
@@ -264,4 +264,20 @@ fn scenarios_of_the_previous_release_keep_their_effects() {
     );
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgraded_follower_catches_up_with_a_leader_of_the_previous_release() {
+    let binary = released::binary(released::PREVIOUS).unwrap();
+    let mut cluster =
+        Cluster::start_with(&Plan { binary: Some(binary), ..Plan::fake(PEERS).patient() }).await;
+    until_agreed(&cluster, PREVIOUS_RELEASE).await;
+    let leader = cluster.leader().await;
+    let (upgraded, _) = cluster.others(leader);
+    cluster.nodes[upgraded].stop();
+    cluster.nodes[upgraded].binary = None;
+    cluster.start_node(upgraded);
+    cluster.settled().await;
+
+    visibility::try_changes(&cluster.nodes[leader], &cluster.nodes[upgraded], 50).await.assert_all_seen();
 }

@@ -33,6 +33,7 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/http/",
     "raft-store/src/client.rs",
     "raft-store/src/proposer.rs",
+    "raft-store/src/read_index.rs",
     // The checks `quorum`, `nodes`, `workers` and `quarantine` find the outcome.
     "actors/src/gateway/sessions.rs",
     "actors/src/leader/supervisor.rs",

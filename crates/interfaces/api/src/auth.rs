@@ -62,6 +62,22 @@ pub(crate) fn no_token(what: &str) -> Problem {
     unauthorized(what, "no token: send Authorization: Bearer TOKEN")
 }
 
+/// Replaces a 401 on a node that could not catch up. The credential may be new, and clients give up after 401.
+pub(crate) fn cannot_verify(credential: &str) -> Problem {
+    let detail = format!(
+        "the {credential} is wrong or new: this node does not know it, and could not catch up with a leader; \
+         try again, or ask another node"
+    );
+    Problem::new(Code::Unavailable, detail)
+}
+
+/// Returns the token's secret from the value of an `Authorization` header.
+fn bearer_secret(header: &str) -> Option<&str> {
+    let (scheme, secret) = header.split_once(' ')?;
+    // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
+    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
+}
+
 /// Turns a denial into a 403. `subject` is what the right was needed for.
 pub(crate) fn forbidden(denial: Denial, subject: Subject) -> Problem {
     let detail = match denial {
@@ -84,10 +100,12 @@ impl Api {
     /// Fails with 401 without a valid token.
     pub async fn authenticate(&self, request: &Request, what: &str) -> Result<Caller, Problem> {
         let header = request.header("authorization").ok_or_else(|| no_token(what))?;
-        // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
-        let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let (_, secret) =
-            bearer.ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
+        let secret = bearer_secret(header)
+            .ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
+        if request.may_be_stale && self.store.state_without_old_runs().find_token(&hash(secret)).is_none() {
+            return Err(cannot_verify("token"));
+        }
+
         self.find_caller(secret, request.address, what, !matches!(request.method, Method::GET | Method::HEAD))
             .await
     }
@@ -138,6 +156,18 @@ impl Api {
             permissions,
             bearer: Bearer::new(secret).with_address(address, state.release),
         })
+    }
+
+    /// Returns whether this node's state lets the request's token submit ad hoc jobs.
+    pub(crate) fn may_submit(&self, request: &Request) -> bool {
+        let state = self.store.state_without_old_runs();
+        let secret = request.header("authorization").and_then(bearer_secret);
+        let Some((token, _)) = secret.and_then(|secret| state.find_token(&hash(secret))) else {
+            return false;
+        };
+
+        let permissions = state.permissions(token, now());
+        permissions.is_ok_and(|has| state.allows(&has, Right::Submit, Subject::AdHocJobs).is_ok())
     }
 
     /// Fails with 403 unless the caller has the right for the subject.

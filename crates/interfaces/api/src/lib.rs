@@ -5,6 +5,7 @@ pub mod archive;
 pub mod artifact_files;
 pub mod auth;
 mod call;
+mod catch_up;
 pub mod config;
 mod context;
 mod conversions;
@@ -32,6 +33,7 @@ pub mod surviving;
 pub mod test_results;
 
 pub use api_model::{KEEP_HEADER, KEEP_PROTECTIONS, Operation, Raw, declaration, dto};
+pub use catch_up::STALE_HEADER;
 pub use clock::now;
 pub use hook_memory::HookMemory;
 pub use operations::hooks::{WEBHOOKS, hook_parser_permits};

@@ -62,6 +62,8 @@ pub struct Request {
     pub headers: HeaderMap,
     /// The client's address, for the audit log.
     pub address: Option<IpAddr>,
+    /// Whether this node has failed to catch up with the leader for this request.
+    pub may_be_stale: bool,
     body: Body,
     /// The memory budget that all request bodies share. `permit` holds this request's part until it is
     /// dropped.
@@ -104,6 +106,7 @@ impl Request {
             query,
             headers,
             address: None,
+            may_be_stale: false,
             body,
             budget: None,
             permit: None,

@@ -14,6 +14,7 @@ use crate::operations::audit;
 use crate::operations::log_search::SearchLogs;
 use crate::operations::members::RemoveMember;
 use crate::operations::queue::PlanJob;
+use crate::operations::runs::SubmitRun;
 use crate::output::Output;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
@@ -64,6 +65,13 @@ pub async fn run_operation(api: &Arc<Api>, request: &mut Request) -> Result<Outp
                     Err(auth::no_token(&operation.id()))
                 }
                 Err(problem) => {
+                    // A submit has not caught up, so only the leader may have known that its token is revoked.
+                    if problem.code == Code::Forbidden
+                        && operation.type_name == SubmitRun::DECLARATION.type_name
+                        && api.store.catch_up().await
+                    {
+                        api.authenticate(request, &operation.id()).await?;
+                    }
                     if problem.code == Code::Forbidden
                         && (request.method != Method::GET || right == Right::Admin)
                     {

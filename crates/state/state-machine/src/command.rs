@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Release, SinceFormat, Timestamp, TokenId};
+use domain::{KeyTarget, Release, SinceFormat, Timestamp, TokenId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
@@ -110,6 +110,13 @@ macro_rules! commands {
             #[must_use]
             pub fn adds_work(&self) -> bool {
                 match self { $(Self::$name(_) => $name::ADDS_WORK,)* }
+            }
+
+            /// Returns what the command creates, if the command is safe to repeat: a second copy then creates
+            /// nothing, and its reply names what the first has created.
+            #[must_use]
+            pub fn target_if_repeatable(&self) -> Option<KeyTarget> {
+                match self { $(Self::$name(command) => command.target_if_repeatable(),)* }
             }
 
             pub(crate) fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

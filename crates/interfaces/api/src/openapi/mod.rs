@@ -13,8 +13,9 @@ use crate::endpoint::Endpoint;
 use crate::problem::{Code, Problem};
 use schemas::{SCHEMA_PREFIX, Schemas};
 
-const DESCRIPTION: &str = "Any node answers every request. A change is answered once a quorum has committed it. Reads return \
-    what the node has applied so far; `X-Troupe-Index` gives the last log entry. Times are milliseconds since \
+const DESCRIPTION: &str = "Any node answers every request. A change is answered once a quorum has committed it. A read sees \
+    every change that was answered before it, unless its answer has the header `Troupe-Stale`; \
+    `X-Troupe-Index` gives the last log entry. Times are milliseconds since \
     1970-01-01 UTC. HEAD is supported wherever GET is. Parameters that are not described here are refused.";
 const TAGS: [(&str, &str); 9] = [
     ("runs", "Runs: executions of a workflow for one event, or of an ad hoc job."),

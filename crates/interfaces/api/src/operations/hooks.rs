@@ -15,6 +15,7 @@ use state_machine::Command;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
 
+use crate::auth::cannot_verify;
 use crate::dto::DeliveryReceipt;
 use crate::endpoint::endpoint;
 use crate::problem::{Code, OrProblem as _, Problem};
@@ -170,6 +171,10 @@ pub(super) async fn verify_and_parse<T: Send + 'static>(
     let Ok(parsed) = parsing.await else {
         return Err(Problem::new(Code::Internal, "cannot read the webhook; see the node's log"));
     };
+    if request.may_be_stale && matches!(parsed, Err(WebhookError::Unauthorized { .. })) {
+        count_webhook(UNKNOWN_FORGE, "unavailable");
+        return Err(cannot_verify("repository or webhook secret"));
+    }
     Ok(parsed.inspect_err(|_| count_webhook(UNKNOWN_FORGE, "rejected")))
 }
 

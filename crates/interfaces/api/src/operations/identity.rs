@@ -1,7 +1,5 @@
 //! Publishes the issuer of the jobs' identity tokens, and rotates its key.
 
-use std::time::Duration;
-
 use job_context::contexts::identity_claims;
 
 use crate::call::Call;
@@ -17,7 +15,6 @@ pub use api_model::operations::identity::{
 
 /// Long enough for those who cache the keys to fetch them again.
 const DEFAULT_DELAY_SECONDS: u32 = 3600;
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn issuer(api: &Api) -> Result<String, Problem> {
     let refused =
@@ -44,8 +41,6 @@ async fn get_configuration(api: &Api, _: &mut Request) -> Result<OpenIdConfigura
 endpoint!(GetKeySet => get_key_set, without_token);
 
 async fn get_key_set(api: &Api, _: &mut Request) -> Result<KeySet, Problem> {
-    // Another node may just have signed with a new key. Without a leader, the known keys are better than none.
-    let _behind = tokio::time::timeout(CATCH_UP_TIMEOUT, api.store.linearizable()).await;
     Ok(api.queries(None).identity_key_set())
 }
 

@@ -56,6 +56,10 @@ impl ApiStore {
         self.0.linearizable().await
     }
 
+    pub(crate) async fn catch_up(&self) -> bool {
+        self.0.catch_up().await
+    }
+
     pub fn live_leader(&self) -> Option<NodeId> {
         self.0.live_leader()
     }

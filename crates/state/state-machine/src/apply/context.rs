@@ -2,8 +2,8 @@
 
 use cluster_state::{ClusterState, Permissions};
 use domain::{
-    Capability, Change, Fence, JobId, Refusal, Release, Reply, Right, RunId, Subject, TokenId, invalid,
-    wrong_state,
+    Capability, Change, Fence, JobId, KeyTarget, Refusal, Release, Reply, Right, RunId, Subject, TokenId,
+    invalid, wrong_state,
 };
 
 use crate::{Authority, Effect};
@@ -36,6 +36,11 @@ pub(crate) trait ApplyCommand {
 
     /// Returns who may propose the command.
     fn authority(&self) -> Authority;
+
+    /// See [`crate::Command::target_if_repeatable`].
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        None
+    }
 
     /// Applies the command. Must finish all checks before changing the state, because a refusal rolls nothing
     /// back.

@@ -78,6 +78,11 @@ impl ApplyCommand for AcceptDelivery {
         }
     }
 
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        // Without a key, the digest still finds the first copy. A new leader refuses an old one's own events.
+        (self.authority() != Authority::Leader).then_some(KeyTarget::Delivery(self.id))
+    }
+
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let source =
             if self.is_recovered() { MoveSource::Feed } else { MoveSource::from_digest(&self.digest) };
@@ -270,6 +275,10 @@ impl ApplyCommand for AcceptForgeDispatch {
 
     fn authority(&self) -> Authority {
         Authority::Member
+    }
+
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        self.0.target_if_repeatable()
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -36,6 +36,10 @@ impl ApplyCommand for RebuildJob {
         Authority::Person(Right::Submit, Subject::Run(self.job.run))
     }
 
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        (!self.key.is_empty()).then_some(KeyTarget::Run(self.id))
+    }
+
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         if self.key.is_empty() {
             return context.rebuild(self);

@@ -42,6 +42,10 @@ impl ApplyCommand for StartRerun {
         }
     }
 
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        (!self.key.is_empty()).then_some(KeyTarget::Run(self.id))
+    }
+
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         if self
             .options

@@ -48,6 +48,10 @@ impl ApplyCommand for SubmitRun {
         Authority::Person(Right::Submit, Subject::AdHocJobs)
     }
 
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        (!self.key.is_empty()).then_some(KeyTarget::Run(self.run.id))
+    }
+
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { ref key, digest, ref sender, ref run, max_open_jobs } = *self;
         check_limit("Idempotency-Key", key.len(), "bytes", limits::MAX_KEY_BYTES)?;
