@@ -483,3 +483,53 @@ tests:
       - expr: count(ALERTS{alertname="TroupeTaskFailing",alertstate="firing"})
         eval_time: 27m
         exp_samples: [{ value: 1 }]
+
+  - name: TroupeUnwell
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="nodes"}', values: 0x10 1 1 0x7 1x40 }
+      - { series: 'troupe_health_problems{job="troupe",instance="b",check="nodes"}', values: 0x20 2x40 }
+      - { series: 'troupe_health_problems{job="troupe",instance="b",check="of_a_later_release"}', values: 0x20 1x40 }
+      - { series: 'troupe_health_problems{job="troupe",instance="b",check="lag"}', values: 0x60 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeUnwell",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeUnwell",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 2 }]
+
+  # Prometheus reaches all voters, but the leader does not.
+  - name: TroupeQuorumAtRisk
+    interval: 1m
+    input_series:
+      - { series: 'troupe_raft_voters{job="troupe",instance="a"}', values: 3x60 }
+      - { series: 'troupe_raft_voter{job="troupe",instance="a"}', values: 1x60 }
+      - { series: 'troupe_raft_voter{job="troupe",instance="b"}', values: 1x60 }
+      - { series: 'troupe_raft_voter{job="troupe",instance="c"}', values: 1x60 }
+      - { series: 'troupe_raft_leader{job="troupe",instance="a"}', values: 1x60 }
+      - { series: 'troupe_health_tolerated_failures{job="troupe",instance="a"}', values: 1x20 0x40 }
+      - { series: 'troupe_raft_leader{job="troupe",instance="b"}', values: 0x60 }
+      - { series: 'troupe_health_tolerated_failures{job="troupe",instance="b"}', values: 0x60 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeQuorumAtRisk",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeQuorumAtRisk",alertstate="firing"})
+        eval_time: 32m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeOpenFilesHigh
+    interval: 1m
+    input_series:
+      - { series: 'process_open_fds{job="troupe",instance="a"}', values: 700x20 900x40 }
+      - { series: 'process_max_fds{job="troupe",instance="a"}', values: 1024x60 }
+      - { series: 'process_open_fds{job="other",instance="a"}', values: 1000x60 }
+      - { series: 'process_max_fds{job="other",instance="a"}', values: 1024x60 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeOpenFilesHigh",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeOpenFilesHigh",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]

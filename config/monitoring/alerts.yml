@@ -4,6 +4,15 @@
 groups:
   - name: troupe-cluster
     rules:
+      # It selects no check, so it also covers those of later releases.
+      - alert: TroupeUnwell
+        expr: max by (job, check) (troupe_health_problems) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The health check {{ $labels.check }} of {{ $labels.job }} fails"
+          description: See the cause and the remedy with `troupe health`.
+
       - alert: TroupeNodeDown
         expr: up{job=~"troupe.*"} == 0
         for: 5m
@@ -28,9 +37,11 @@ groups:
           summary: "{{ $labels.job }} has no majority of its voters"
           description: Start the missing voters. `troupe cluster members` lists them.
 
+      # A voter is missing if Prometheus cannot reach it, or if the leader cannot.
       - alert: TroupeQuorumAtRisk
         expr: >-
-          sum by (job) (troupe_raft_voter) == floor(max by (job) (troupe_raft_voters) / 2) + 1
+          (sum by (job) (troupe_raft_voter) == floor(max by (job) (troupe_raft_voters) / 2) + 1
+          or max by (job) (troupe_health_tolerated_failures and on (job, instance) troupe_raft_leader == 1) == 0)
           and max by (job) (troupe_raft_voters) > 2
         for: 10m
         labels: { severity: warning }
@@ -256,6 +267,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no work because of its disk, its keys, its firewall or its driver"
           description: See why with `troupe health`.
+
+      - alert: TroupeOpenFilesHigh
+        expr: process_open_fds{job=~"troupe.*"} / process_max_fds > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80% of its file descriptors"
+          description: Look for a client that leaks connections, or raise the limit, for example with LimitNOFILE of systemd.
 
       - alert: TroupeCaExpiring
         expr: troupe_ca_expiry_timestamp_seconds - time() < 14 * 86400

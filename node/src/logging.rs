@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
 
 use crate::config;
+use crate::log_queue::{self, QueueWriter, REPORT_TARGET};
 use crate::telemetry::Error;
 
 /// The tracing target of access log lines.
@@ -62,12 +63,14 @@ const MOVED_TARGETS: [(&str, &str); 37] = [
 
 /// Starts logging to stderr.
 pub fn start(log: &config::Log) -> Result<(), Error> {
+    log_queue::start().map_err(|source| Error::LogThread { source })?;
+
     let has_colours =
         std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter(&log.level)?)
-        .with_writer(std::io::stderr)
-        // A failed write would be reported with `eprintln!`, which panics if stderr is a file on a full disk.
+        .with_writer(QueueWriter::default())
+        // They would be reported with `eprintln!`, which waits for the reader and panics on a full disk.
         .log_internal_errors(false)
         .with_ansi(has_colours);
     let started = match log.format {
@@ -100,7 +103,10 @@ pub fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
 pub fn filter(level: &str) -> Result<EnvFilter, Error> {
     let moved = directives_for_moved_targets(level).join(",");
     // Always enable the access log's target, so that `log.access` works at any default level.
-    let directives = format!("{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS}");
+    // No level hides that lines are missing.
+    let directives = format!(
+        "{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS},{REPORT_TARGET}=warn"
+    );
     EnvFilter::try_new(directives).map_err(|source| Error::InvalidLevel { level: level.to_owned(), source })
 }
 

@@ -1,4 +1,4 @@
-//! Sets up the Prometheus recorder, describes this crate's metrics, and serves `/metrics`.
+//! Sets up the Prometheus recorder, describes this crate's metrics, and renders all metrics.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,9 +6,6 @@ use api::WEBHOOKS;
 use common::error::Cause;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
-use warp::Filter;
 
 /// Counts HTTP requests by status class, such as `2xx`.
 pub const HTTP_REQUESTS: &str = "troupe_http_requests_total";
@@ -16,6 +13,7 @@ pub const HTTP_REQUESTS: &str = "troupe_http_requests_total";
 pub const HTTP_SECONDS: &str = "troupe_http_request_duration_seconds";
 /// HTTP connections refused or closed because of the connection limits.
 pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
+const DROPPED_LOG_LINES: &str = "troupe_log_dropped_lines_total";
 /// A gauge that is always 1. Its `version` and `commit` labels identify the running build.
 pub const BUILD_INFO: &str = "troupe_build_info";
 pub const LINKS: &str = "troupe_links_total";
@@ -39,6 +37,8 @@ pub enum Error {
     InvalidLevel { level: String, source: tracing_subscriber::filter::ParseError },
     #[error("telemetry is already set up: {source}")]
     AlreadySetUp { source: Cause },
+    #[error("cannot start the thread that writes the log: {source}")]
+    LogThread { source: std::io::Error },
 }
 
 /// Installs the global Prometheus recorder. Fails if a recorder is already installed.
@@ -89,6 +89,10 @@ pub fn describe() {
     describe_counter!(HTTP_REQUESTS, "HTTP requests by class of status.");
     describe_histogram!(HTTP_SECONDS, "Seconds until the headers of an HTTP response are ready.");
     describe_counter!(HTTP_REFUSED, "HTTP connections refused or closed because of the connection limits.");
+    describe_counter!(
+        DROPPED_LOG_LINES,
+        "Lines of the node's log that were dropped, because stderr did not take them."
+    );
     describe_gauge!(BUILD_INFO, "Always 1; the labels say which build runs: version and commit.");
     describe_counter!(WEBHOOKS, "Webhooks by forge and outcome.");
     describe_counter!(LINKS, "Connections from other nodes by outcome.");
@@ -114,6 +118,7 @@ pub fn describe() {
 #[must_use]
 pub fn render(handle: &PrometheusHandle) -> String {
     metrics_process::Collector::default().collect();
+    counter!(DROPPED_LOG_LINES).absolute(crate::log_queue::dropped_lines());
     handle.render()
 }
 
@@ -137,27 +142,10 @@ pub fn record_links(links: &transport::Counters, expiry: transport::Expiry) {
     }
 }
 
-/// Serves `/metrics` until `shutdown`. Calls `collect` before each scrape.
-pub async fn serve(
-    listener: TcpListener,
-    handle: PrometheusHandle,
-    collect: impl Fn() + Clone + Send + Sync + 'static,
-    shutdown: CancellationToken,
-) {
-    let upkeep = {
-        let handle = handle.clone();
-        let shutdown = shutdown.clone();
-        async move {
-            while tokio::time::timeout(Duration::from_secs(5), shutdown.cancelled()).await.is_err() {
-                handle.run_upkeep();
-            }
-        }
-    };
-    let route = warp::path!("metrics").and(warp::get()).map(move || {
-        collect();
-        let text = render(&handle);
-        warp::reply::with_header(text, "content-type", "text/plain; version=0.0.4; charset=utf-8")
-    });
-    let served = warp::serve(route).incoming(listener).graceful(shutdown.cancelled_owned()).run();
-    tokio::join!(upkeep, served);
+/// Keeps the histograms small while nobody scrapes them, until the future is dropped.
+pub(crate) async fn run_upkeep(handle: PrometheusHandle) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        handle.run_upkeep();
+    }
 }

@@ -39,9 +39,17 @@ impl LoggingNode {
         node
     }
 
-    /// The node writes its lines about a request before it answers.
     async fn get(&self, path: &str, id: &str) {
         self.http.get(format!("{}{path}", self.url)).header(ID_HEADER, id).send().await.unwrap();
+    }
+
+    /// Returns the request's line in the access log, which a thread writes a moment after the answer.
+    async fn get_logged(&self, path: &str, id: &str) -> String {
+        self.get(path, id).await;
+        until("the node logs the request", async || {
+            self.lines_with("answered a request").into_iter().find(|line| line.contains(id))
+        })
+        .await
     }
 
     /// Sends a wrong token until it is refused, and returns the line that the API logs about that.
@@ -98,9 +106,9 @@ async fn request_id_of_the_client_is_kept_only_if_it_is_safe_to_log() {
 #[tokio::test]
 async fn access_log_has_one_line_per_request_without_secrets_even_at_level_warn() {
     let node = LoggingNode::start("access = true, format = 'json', level = 'warn'").await;
-    node.get("/v1/nothing?token=hunter2", "first").await;
-    node.get("/sign-in/hunter2", "second").await;
-    node.get("/v1/tokens/hunter2", "third").await;
+    node.get_logged("/v1/nothing?token=hunter2", "first").await;
+    node.get_logged("/sign-in/hunter2", "second").await;
+    node.get_logged("/v1/tokens/hunter2", "third").await;
     let entry = |id: &str| {
         let lines = node.lines_with(r#""target":"access""#);
         let entries = lines.iter().map(|line| serde_json::from_str::<Value>(line).unwrap()["fields"].take());
@@ -120,14 +128,13 @@ async fn access_log_has_one_line_per_request_without_secrets_even_at_level_warn(
 #[tokio::test]
 async fn access_log_masks_secrets_below_a_path_prefix() {
     let node = LoggingNode::with_http("access = true", ", public_url = 'http://127.0.0.1/ci'").await;
-    for (path, masked) in [
-        ("/ci/sign-in/hunter2", "/ci/sign-in/***"),
-        ("/ci/view/hunter2/index.html", "/ci/view/***"),
-        ("/ci/v1/tokens/hunter2", "/ci/v1/tokens/***"),
-        ("/view/hunter2/index.html", "/view/***"),
+    for (id, path, masked) in [
+        ("first", "/ci/sign-in/hunter2", "/ci/sign-in/***"),
+        ("second", "/ci/view/hunter2/index.html", "/ci/view/***"),
+        ("third", "/ci/v1/tokens/hunter2", "/ci/v1/tokens/***"),
+        ("fourth", "/view/hunter2/index.html", "/view/***"),
     ] {
-        node.get(path, "one").await;
-        let line = node.lines_with("answered a request").pop().unwrap();
+        let line = node.get_logged(path, id).await;
         assert!(line.contains(masked), "{line}");
     }
     assert!(!node.log().contains("hunter2"), "{}", node.log());
@@ -137,6 +144,8 @@ async fn access_log_masks_secrets_below_a_path_prefix() {
 async fn access_log_is_off_by_default() {
     let node = LoggingNode::start("").await;
     node.get("/healthz", "first").await;
+    // Lines keep their order, so that of the first request would be written by now.
+    node.refusal_line("second").await;
     assert_eq!(node.lines_with("answered a request"), [""; 0]);
 }
 

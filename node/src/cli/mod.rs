@@ -98,6 +98,8 @@ pub fn main() -> ExitCode {
     if std::env::args_os().skip(1).eq([expansion::isolation::CHILD_ARGUMENT]) {
         return serve_expansions();
     }
+
+    let _flush = crate::log_queue::FlushGuard;
     client::program::main(run)
 }
 

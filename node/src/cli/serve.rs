@@ -8,10 +8,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::{Failure, join, rejoin};
 use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
-use crate::{headroom, logging, open_files, telemetry};
+use crate::{headroom, log_queue, logging, open_files, telemetry};
 
 /// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
 pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
+    // An error in the configuration must not wait for the reader of stderr either.
+    log_queue::start()?;
+
     let mut config = Config::load_for_node(path)?;
     config.network.adopt()?;
     logging::start(&config.log)?;
@@ -44,7 +47,8 @@ async fn supervise(
     handle: PrometheusHandle,
     [mut terminate, mut interrupt, mut hangup]: [Signal; 3],
 ) -> Result<(), Failure> {
-    if let Err(error) = server.serve_metrics(&config.metrics.listen, handle).await {
+    server.watch_log();
+    if let Err(error) = server.serve_metrics(config, handle).await {
         server.stop().await;
         return Err(error.into());
     }

@@ -1,4 +1,4 @@
-//! The HTTP listener's accept loop. It adds what warp lacks: total and per-address connection limits,
+//! The accept loop of the HTTP port and the metrics port. It adds what warp lacks: total and per-address connection limits,
 //! handshake and header timeouts, and graceful shutdown.
 
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use transport::{HttpsCertificate, Link};
 
 use super::forward::Forwarder;
 use super::slots::{ConnectionCounts, ConnectionSlot};
-use super::{Routes, protocols, tls};
+use super::{MetricsPage, Routes, protocols, tls};
 use crate::config;
 
 /// Who answers the requests.
@@ -24,6 +24,16 @@ use crate::config;
 pub enum Destination {
     Here(Routes),
     Peer(Arc<Forwarder>),
+    Metrics(MetricsPage),
+}
+
+impl Destination {
+    fn port_name(&self) -> &'static str {
+        match self {
+            Self::Here(_) | Self::Peer(_) => "HTTP port",
+            Self::Metrics(_) => "metrics port",
+        }
+    }
 }
 
 /// Returns what serves the connections that workers pass on. They have the same limits as the others, once more.
@@ -64,7 +74,7 @@ pub async fn serve(
             () = shutdown.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
-        board.record_for(Task::Listeners, "HTTP port", &accepted);
+        board.record_for(Task::Listeners, to.port_name(), &accepted);
         match accepted {
             Ok((stream, remote)) => match open.try_reserve(remote.ip()) {
                 Some(slot) => {
@@ -126,6 +136,9 @@ impl Connection {
         match self.to {
             Destination::Here(routes) => {
                 protocols::serve(stream, self.remote, self.slot, routes, self.timeout, self.shutdown).await
+            }
+            Destination::Metrics(page) => {
+                protocols::serve(stream, self.remote, self.slot, page, self.timeout, self.shutdown).await
             }
             Destination::Peer(forwarder) => {
                 // Only the peer sees the requests, and can tell a slow client from a long answer.

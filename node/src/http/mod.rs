@@ -5,6 +5,7 @@ mod access_log;
 mod activity;
 mod bodies;
 mod forward;
+mod metrics_page;
 mod protocols;
 mod request_id;
 pub(crate) mod slots;
@@ -12,6 +13,7 @@ pub(crate) mod tls;
 
 pub use accept::{Destination, serve, serve_links};
 pub use forward::{Forwarder, NotReady};
+pub use metrics_page::MetricsPage;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -21,13 +23,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tracing::Instrument as _;
 use warp::Filter;
-use warp::http::{HeaderMap, HeaderName, HeaderValue, Method, Request as HttpRequest, StatusCode, header};
+use warp::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use warp::path::FullPath;
 use warp::reply::Response;
 
 use access_log::AccessEntry;
 use api::request::{Request, boxed};
 use api::{Api, Problem};
+use protocols::{RequestService, Site};
 
 /// Runs before each request. Its result is dropped once the request has its answer's headers.
 pub type RequestHook = Box<dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync>;
@@ -51,20 +54,11 @@ impl Routes {
             hook: Arc::default(),
         }
     }
+}
 
-    /// Builds the tower service that handles the requests of one connection.
-    fn service(
-        &self,
-        peer: SocketAddr,
-    ) -> impl tower_service::Service<
-        HttpRequest<bodies::RequestBody>,
-        Response = Response,
-        Error = std::convert::Infallible,
-        Future: Send,
-    > + Clone
-    + Send
-    + use<> {
-        let Self { api, metrics, has_access_log, hook } = self.clone();
+impl Site for Routes {
+    fn service(self, peer: SocketAddr) -> impl RequestService {
+        let Self { api, metrics, has_access_log, hook } = self;
         let query = warp::query::raw().or(warp::any().map(String::new)).unify();
         let filter = warp::any()
             .and(warp::method())
@@ -108,9 +102,11 @@ impl Routes {
         warp::service(filter)
     }
 
-    /// Answers an HTTP/2 request for which the connection limits have no room.
+    fn body_timeout(&self) -> Duration {
+        self.api.http.body_timeout()
+    }
+
     fn refuse_over_limit(&self, headers: &HeaderMap) -> Response {
-        metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1);
         let why = "too many requests are open (http.max_connections, http.max_connections_per_address); \
                    try again later";
         let mut response = api::response::problem(Problem::new(api::Code::Unavailable, why));

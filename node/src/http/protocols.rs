@@ -17,11 +17,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tower_service::Service as _;
-use warp::http::{HeaderValue, Method, Request, Version, header};
+use tower_service::Service;
+use warp::http::{HeaderMap, HeaderValue, Method, Request, Version, header};
 use warp::reply::Response;
 
-use super::Routes;
 use super::activity::Activity;
 use super::bodies::{Exchange, RequestBody, ResponseBody};
 use super::slots::ConnectionSlot;
@@ -36,12 +35,36 @@ const PING_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an idle HTTP/2 client has to confirm the end. A request that is already on its way is still served.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What a port answers.
+pub(super) trait Site: Clone + Send + Sync + 'static {
+    /// Builds the service that handles the requests of one connection.
+    fn service(self, peer: SocketAddr) -> impl RequestService;
+
+    fn body_timeout(&self) -> Duration;
+
+    /// Answers an HTTP/2 request for which the connection limits have no room.
+    fn refuse_over_limit(&self, headers: &HeaderMap) -> Response;
+}
+
+pub(super) trait RequestService:
+    Service<Request<RequestBody>, Response = Response, Error = Infallible, Future: Send> + Clone + Send + 'static
+{
+}
+
+impl<S> RequestService for S where
+    S: Service<Request<RequestBody>, Response = Response, Error = Infallible, Future: Send>
+        + Clone
+        + Send
+        + 'static
+{
+}
+
 /// Serves requests until the client leaves, sends none for `timeout`, or has its answers after `shutdown`.
 pub(super) async fn serve(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     remote: SocketAddr,
     slot: ConnectionSlot,
-    routes: Routes,
+    site: impl Site,
     timeout: Duration,
     shutdown: CancellationToken,
 ) {
@@ -58,38 +81,39 @@ pub(super) async fn serve(
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(BUFFER_BYTES);
-    let service = routes.service(remote);
+    let service = site.clone().service(remote);
     let requests = activity.clone();
-    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
-        let exchange = Exchange::begin(&client, request.body());
-        if request.version() != Version::HTTP_2 {
-            // From here on, hyper's timeout for headers applies.
-            requests.disable_idle_timeout();
-            let response =
-                service.clone().call(request.map(|body| RequestBody::http1(body, Arc::clone(&exchange))));
-            return Either::Left(
-                response.map_ok(|response: Response| {
+    let service =
+        hyper::service::service_fn(move |mut request: Request<Incoming>| {
+            let exchange = Exchange::begin(&client, request.body());
+            if request.version() != Version::HTTP_2 {
+                // From here on, hyper's timeout for headers applies.
+                requests.disable_idle_timeout();
+                let response =
+                    service.clone().call(request.map(|body| RequestBody::http1(body, Arc::clone(&exchange))));
+                return Either::Left(response.map_ok(|response: Response| {
                     response.map(|body| ResponseBody::new(body, None, exchange))
-                }),
-            );
-        }
-        set_host(&mut request);
-        let is_head = request.method() == Method::HEAD;
-        let open = requests.try_open_request().map(Arc::new);
-        let (head, body) = request.into_parts();
-        let (body, unread) =
-            RequestBody::http2(body, Arc::clone(&exchange), Instant::now() + routes.api.http.body_timeout());
-        let response = match open {
-            Some(_) => service.clone().call(Request::from_parts(head, body)).boxed(),
-            None => std::future::ready(Ok(routes.refuse_over_limit(&head.headers))).boxed(),
-        };
-        Either::Right(async move {
-            let response: Response = response.await?;
-            unread.discard().await;
-            let response = if is_head { without_body(response) } else { response };
-            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, open, exchange)))
-        })
-    });
+                }));
+            }
+            set_host(&mut request);
+            let is_head = request.method() == Method::HEAD;
+            let open = requests.try_open_request().map(Arc::new);
+            let (head, body) = request.into_parts();
+            let (body, unread) =
+                RequestBody::http2(body, Arc::clone(&exchange), Instant::now() + site.body_timeout());
+            let response = if open.is_some() {
+                service.clone().call(Request::from_parts(head, body)).boxed()
+            } else {
+                metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1);
+                std::future::ready(Ok(site.refuse_over_limit(&head.headers))).boxed()
+            };
+            Either::Right(async move {
+                let response: Response = response.await?;
+                unread.discard().await;
+                let response = if is_head { without_body(response) } else { response };
+                Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, open, exchange)))
+            })
+        });
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).into_owned());
     let mut handlers = pin!(handlers.run());
     let mut is_closing = false;

@@ -20,7 +20,7 @@ use transport::{Files, HttpsCertificate, Identity};
 
 use super::error::Error;
 use crate::config::{Config, OnStop, Role};
-use crate::http::Destination;
+use crate::http::{Destination, MetricsPage};
 use crate::telemetry;
 
 /// How long in-flight requests may take to finish when the node stops.
@@ -141,7 +141,7 @@ pub trait RunningNode: Sized {
     /// Serves `/metrics` on a separate listener.
     fn serve_metrics(
         &self,
-        listen: &str,
+        config: &Config,
         handle: PrometheusHandle,
     ) -> impl Future<Output = Result<(), Error>> {
         let (process, _) = self.parts();
@@ -149,20 +149,33 @@ pub trait RunningNode: Sized {
         let identity = process.identity.clone();
         let https = process.https.clone();
         let board = process.board.clone();
-        let collect = move || {
+        process.spawn(telemetry::run_upkeep(handle.clone()));
+
+        let render = Arc::new(move || {
             crate::task_host::record_metrics(&board);
             telemetry::record_links(&links(), identity.expiry());
             https.iter().for_each(crate::http::tls::record_expiry);
-        };
+            telemetry::render(&handle)
+        });
+        let page = MetricsPage { render, body_timeout: config.http.body_timeout() };
         async move {
-            process.tasks.spawn(telemetry::serve(
-                bind("metrics.listen", listen).await?,
-                handle,
-                collect,
+            process.tasks.spawn(crate::http::serve(
+                bind("metrics.listen", &config.metrics.listen).await?,
+                None,
+                MetricsPage::limits(&config.http),
+                Destination::Metrics(page),
                 process.shutdown.clone(),
+                SHUTDOWN_GRACE,
+                process.board.clone(),
             ));
             Ok(())
         }
+    }
+
+    /// Lets health name a log that cannot be written. Only a node that has its process to itself does so.
+    fn watch_log(&self) {
+        let (process, _) = self.parts();
+        process.spawn(crate::log_queue::watch(process.board.clone()));
     }
 
     /// Reloads the node's certificates, the CA's certificates and the keys for secrets. An invalid file is

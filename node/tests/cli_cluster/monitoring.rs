@@ -54,6 +54,15 @@ fn dashboard_queries_are_valid() {
     assert_has(&sh(&format!("promtool check rules '{}'", file.path().display())), &[&all]);
 }
 
+#[test]
+fn dashboard_begins_with_health_and_lag() {
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let first_row = dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["gridPos"]["y"] == 0);
+    let queries = String::from_iter(first_row.map(|panel| panel["targets"].to_string()));
+
+    assert_has(&queries, &["troupe_health_well", "troupe_health_problems", "troupe_raft_lag_entries"]);
+}
+
 #[tokio::test]
 async fn node_starts_counters_at_zero_and_exports_all_that_is_queried() {
     let node = Process::start().await;

@@ -179,7 +179,7 @@ async fn nodes_keep_the_copies_while_the_bucket_refuses_them() {
     server.options.insert("bearer_token".to_owned(), "expired".to_owned());
     let mut cluster = start(&Plan::fake(3).with_bucket(&server)).await;
     let run = uploaded(&cluster).await;
-    assert!(cluster.nodes[0].log_tail().contains("AuthenticationRequired"));
+    cluster.nodes[0].logs("AuthenticationRequired").await;
     assert_ne!(cluster.nodes[0].get("/v1/storage").await["under_replicated"], 0);
     cluster.destroy(0);
     assert_served(&cluster, &run).await;

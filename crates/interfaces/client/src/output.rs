@@ -86,11 +86,21 @@ pub(crate) fn write_json(out: &mut impl Write, json: &str) -> Result<(), Failure
 /// Prints a message to stderr with the prefix `troupe: `, and indents its further lines. Ignores write
 /// errors, because there is nowhere to report them.
 pub fn notice(text: &str) {
-    let mut stderr = std::io::stderr();
     for (at, line) in text.lines().enumerate() {
         let prefix = if at == 0 { "troupe: " } else { "  " };
-        let _ignored = writeln!(stderr, "{prefix}{}", table::sanitize(line));
+        let line = format!("{prefix}{}\n", table::sanitize(line));
+        match NOTICE_WRITER.get() {
+            Some(write) => write(&line),
+            None => drop(io::stderr().write_all(line.as_bytes())),
+        }
     }
+}
+
+static NOTICE_WRITER: OnceLock<fn(&str)> = OnceLock::new();
+
+/// Gives the lines of all later notices to `write`. A process that runs a node must not wait for stderr.
+pub fn redirect_notices(write: fn(&str)) {
+    NOTICE_WRITER.get_or_init(|| write);
 }
 
 /// Prints each warning as a [`notice`].

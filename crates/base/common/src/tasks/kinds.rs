@@ -182,6 +182,11 @@ tasks! {
     ),
     Listeners => task("listeners", "accept a connection", "raise the limit of open files on that node")
         .expiry_minutes(2),
+    Logging => task(
+        "logging",
+        "write its log",
+        "check what takes the standard error of that node, such as journald, the container's runtime or a disk",
+    ).patience_minutes(1),
     // A person's roles are renewed only while they are used.
     RoleRenewal => task(
         "role_renewal",
