@@ -1,5 +1,5 @@
 //! Takes all that a running node prints to stderr, so that only one thread ever waits for the reader
-//! (docs/adr/0099).
+//! (docs/adr/0100).
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, Write};
