@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use common::tasks::TaskBoard;
 use domain::{LogIndex, NodeId, SinceFormat, Timestamp};
-use raft_store::{RefusedCopy, StateHashes};
+use raft_store::{LinkFault, RefusedCopy, StateHashes};
 use serde::{Deserialize, Serialize};
 
 use crate::fitness::Obstacle;
@@ -47,6 +47,10 @@ pub struct Checkup {
     pub traces: SinceFormat<4, Option<TraceStatus>>,
     /// The last results of the node's background tasks.
     pub tasks: SinceFormat<5, Vec<TaskReport>>,
+    /// The faults of the node's links to other peers.
+    pub link_faults: SinceFormat<6, Vec<(NodeId, LinkFault)>>,
+    /// How long the node's last proof of a sync took.
+    pub sync_millis: SinceFormat<6, u64>,
 }
 
 /// The last results of a background task: a [`common::tasks::TaskStatus`] with timestamps instead of ages.

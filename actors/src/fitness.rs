@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use common::tasks::Task;
 use domain::{Capability, KeyId, Release};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,13 @@ pub enum Obstacle {
     /// Names the folders of earlier jobs that stay on the driver's host. The node still works. Since release
     /// 0.5.
     Leftovers(String),
+    /// A proof of progress is overdue. Since release 0.6.
+    Stalled {
+        /// The name of the proof's task.
+        proof: String,
+        /// Whether the node cannot even end its running jobs.
+        is_hung: bool,
+    },
 }
 
 impl fmt::Display for Obstacle {
@@ -31,6 +39,9 @@ impl fmt::Display for Obstacle {
             Self::Firewall(why) => write!(f, "it cannot set the firewall rules for jobs: {why}"),
             Self::Driver(why) => f.write_str(why),
             Self::Leftovers(folders) => write!(f, "its host cannot delete what jobs have left in {folders}"),
+            Self::Stalled { proof, .. } => {
+                write!(f, "it cannot {}", Task::from_name(proof).map_or("work", |task| task.rules().action))
+            }
         }
     }
 }
@@ -42,12 +53,32 @@ impl Obstacle {
         !matches!(self, Self::Leftovers(_))
     }
 
+    /// Returns the overdue proof, if that is the obstacle.
+    #[must_use]
+    pub fn proof(&self) -> Option<Task> {
+        match self {
+            Self::Stalled { proof, .. } => Task::from_name(proof),
+            _ => None,
+        }
+    }
+
+    fn is_known_in(&self, release: Release) -> bool {
+        match self {
+            Self::Leftovers(_) => release.has(Capability::TaskReports),
+            Self::Stalled { .. } => release.has(Capability::Proofs),
+            _ => true,
+        }
+    }
+
     /// Returns advice that tells an operator how to fix the problem.
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
             Self::DiskFull => "free space or inodes on the disk of its data directory, and on Docker's",
             Self::MissingKey(_) => "give it the key file of the other nodes; it needs no restart",
+            Self::Stalled { proof, .. } => {
+                Task::from_name(proof).map_or("read the log of that node", |task| task.rules().advice)
+            }
             Self::Driver(_) => {
                 "check that its machine is on, can be reached and has free disk space; `troupe driver test` on the node tries it"
             }
@@ -74,7 +105,10 @@ impl Fitness {
 
     /// Adds a check, which must not block either. A full disk is listed first, and only once.
     #[must_use]
-    pub fn with_check(self, check: impl Fn() -> Option<Obstacle> + Send + Sync + 'static) -> Self {
+    pub fn with_check<I>(self, check: impl Fn() -> I + Send + Sync + 'static) -> Self
+    where
+        I: IntoIterator<Item = Obstacle>,
+    {
         Self::new(move || {
             let mut obstacles = self.all_obstacles();
             obstacles.extend(check());
@@ -92,12 +126,19 @@ impl Fitness {
         self.all_obstacles().into_iter().filter(Obstacle::makes_unfit).collect()
     }
 
-    /// Returns the obstacles for the node's health report. `release` is the one that the cluster has agreed
-    /// on. In an older release, the report has only the obstacles that make the node unfit, because older
-    /// peers can decode no others.
+    /// Returns whether the node must give up its running jobs, as if it had died.
+    #[must_use]
+    pub fn is_hung(&self) -> bool {
+        self.all_obstacles()
+            .iter()
+            .any(|obstacle| matches!(obstacle, Obstacle::Stalled { is_hung: true, .. }))
+    }
+
+    /// Returns the obstacles for the node's health report. It has only those that the peers of `release`, on which
+    /// the cluster has agreed, can decode.
     #[must_use]
     pub fn report(&self, release: Release) -> Vec<Obstacle> {
-        if release.has(Capability::TaskReports) { self.all_obstacles() } else { self.obstacles() }
+        self.all_obstacles().into_iter().filter(|obstacle| obstacle.is_known_in(release)).collect()
     }
 
     fn all_obstacles(&self) -> Vec<Obstacle> {

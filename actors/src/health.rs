@@ -1,7 +1,7 @@
 //! Tracks the status of a node's supervised actors. Readiness checks, metrics and the node's exit message
 //! read it.
 //!
-//! Supervisors report each start, failure and stop of their children here.
+//! Supervisors report each start, check, failure and stop of their children here.
 //!
 //! A supervisor allows each child a number of restarts within a sliding *window* of time, and *gives up* on a
 //! child that needs more. A child that has used more than half of them is in a *storm*.
@@ -20,7 +20,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::mailbox::Backlog;
-use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
+use crate::metrics::{ACTOR_MAILBOX, ACTOR_PROGRESS, ACTOR_RESTARTS, ACTOR_STALLS, ACTORS_DOWN};
+use crate::pulse::Verdict;
+
+/// A node counts as dead when its root supervisor has made no check for this long.
+const MAX_ROOT_SILENCE: Duration = Duration::from_secs(30);
 
 /// The status of a supervised actor. Only restarts within the supervisor's time window are counted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +64,9 @@ pub enum ActorProblem {
         /// Why the child last ended.
         last: String,
     },
+    /// A child has had work and made no progress, a short while ago.
+    #[error("{child} made no progress for {seconds} s, and is being restarted")]
+    Stalled { child: &'static str, seconds: u64 },
     /// A child keeps failing.
     #[error("{child} was restarted {restarts} times within {window:?}; last failure: {last}")]
     Storm {
@@ -83,6 +90,8 @@ pub struct ChildInfo {
     pub name: &'static str,
     /// The type of the actor. `Task` for a task owned by an actor.
     pub kind: &'static str,
+    /// The name of its supervisor. None for a child of the root.
+    pub supervisor: Option<&'static str>,
     /// Counts the messages in the actor's mailbox. None if they are not counted.
     pub backlog: Option<Backlog>,
 }
@@ -93,7 +102,11 @@ pub struct Actor {
     pub name: &'static str,
     /// The type of the actor.
     pub kind: &'static str,
+    /// The name of its supervisor. None for a child of the root.
+    pub supervisor: Option<&'static str>,
     pub status: ActorStatus,
+    /// When the actor was last seen to take a step. None if it never was, as for a supervisor.
+    pub progress_at: Option<Timestamp>,
     /// When the actor last started or ended.
     pub since: Timestamp,
     /// All restarts since this node started. In contrast, `status` counts only those within the window.
@@ -113,6 +126,11 @@ struct ChildRecord {
     /// The times of the restarts that were within the window when the child last ended.
     restart_times: VecDeque<Instant>,
     last_failure: String,
+    progress_at: Option<Timestamp>,
+    /// How often the child has just stalled in a row.
+    stalls: u32,
+    /// How long it made no progress before the last of these.
+    stall_time: Duration,
 }
 
 impl ChildRecord {
@@ -126,6 +144,9 @@ impl ChildRecord {
             total_restarts: 0,
             restart_times: VecDeque::new(),
             last_failure: String::new(),
+            progress_at: None,
+            stalls: 0,
+            stall_time: Duration::ZERO,
         }
     }
 
@@ -156,7 +177,9 @@ impl ChildRecord {
         let window = self.limit.window;
         let last = self.last_failure.clone();
 
-        if !self.is_up {
+        if self.stalls > 0 {
+            Some(ActorProblem::Stalled { child, seconds: self.stall_time.as_secs() })
+        } else if !self.is_up {
             Some(ActorProblem::Down { child, restarts, window, last })
         } else if self.is_storm(restarts) {
             Some(ActorProblem::Storm { child, restarts, window, last })
@@ -171,6 +194,7 @@ struct Inner {
     children: BTreeMap<&'static str, ChildRecord>,
     /// The first child that a supervisor gave up on. Later failures are only consequences of the first.
     given_up: Option<ActorProblem>,
+    root_checked_at: Option<Instant>,
 }
 
 /// Collects the status of all supervised actors on a node, keyed by their unique names. Clones share the
@@ -206,6 +230,7 @@ impl StatusBoard {
 
         // Export the counter even at zero, so that monitoring sees the first restart as a change.
         counter!(ACTOR_RESTARTS, "actor" => child.name).increment(new_restarts);
+        counter!(ACTOR_STALLS, "actor" => child.name).increment(0);
         update_down_gauge(&inner);
     }
 
@@ -229,6 +254,49 @@ impl StatusBoard {
         update_down_gauge(&inner);
     }
 
+    /// Records the check of a child's progress. `stalls` is how often it has just stalled in a row.
+    pub(crate) fn record_check(&self, child: &'static str, verdict: Verdict, stalls: u32) {
+        let mut inner = self.0.lock();
+        let Some(record) = inner.children.get_mut(child) else { return };
+
+        record.stalls = stalls;
+        match verdict {
+            Verdict::Stepped => record.progress_at = Some(clock::now()),
+            Verdict::Unchanged => {}
+            Verdict::Stalled(time) => {
+                record.stall_time = time;
+                counter!(ACTOR_STALLS, "actor" => child).increment(1);
+            }
+        }
+    }
+
+    pub(crate) fn record_root_check(&self) {
+        self.0.lock().root_checked_at = Some(Instant::now());
+    }
+
+    /// Returns false if the root supervisor has stopped checking its children. Then only a new process helps.
+    #[must_use]
+    pub fn is_supervised(&self) -> bool {
+        self.0.lock().root_checked_at.is_none_or(|at| at.elapsed() < MAX_ROOT_SILENCE)
+    }
+
+    /// Returns a child that has stalled again after its restart.
+    #[must_use]
+    pub fn stalled_again(&self) -> Option<&'static str> {
+        self.0.lock().children.values().find(|record| record.stalls > 1).map(|record| record.info.name)
+    }
+
+    /// Sets the gauges of mailboxes and progress. Call this before each scrape.
+    pub fn record_metrics(&self) {
+        for actor in self.actors() {
+            let seconds = actor.progress_at.map_or(0.0, |at| at.0 as f64 / 1000.0);
+            gauge!(ACTOR_PROGRESS, "actor" => actor.name).set(seconds);
+            if let Some(waiting) = actor.waiting {
+                gauge!(ACTOR_MAILBOX, "actor" => actor.name).set(waiting as f64);
+            }
+        }
+    }
+
     /// Records that a child ended and will not be restarted.
     #[doc(hidden)]
     pub fn record_given_up(&self, child: &'static str, why: String) {
@@ -246,7 +314,12 @@ impl StatusBoard {
     /// Forgets a child that its supervisor stopped on purpose, so that it is not reported as down.
     pub(crate) fn record_stopped(&self, child: &'static str) {
         let mut inner = self.0.lock();
-        inner.children.remove(child);
+        let stopped = inner.children.remove(child);
+
+        gauge!(ACTOR_PROGRESS, "actor" => child).set(0.0);
+        if stopped.is_some_and(|record| record.info.backlog.is_some()) {
+            gauge!(ACTOR_MAILBOX, "actor" => child).set(0.0);
+        }
         update_down_gauge(&inner);
     }
 
@@ -263,7 +336,9 @@ impl StatusBoard {
         let actor = |record: &ChildRecord| Actor {
             name: record.info.name,
             kind: record.info.kind,
+            supervisor: record.info.supervisor,
             status: record.status(now),
+            progress_at: record.progress_at,
             since: record.since,
             restarts: record.total_restarts,
             waiting: record.info.backlog.as_ref().map(Backlog::count),
@@ -271,8 +346,8 @@ impl StatusBoard {
         self.0.lock().children.values().map(actor).collect()
     }
 
-    /// Returns the most serious problem. None if all children run and none has used more than half of its
-    /// allowed restarts.
+    /// Returns the most serious problem. None if all children run, none has just stalled, and none has used more
+    /// than half of its allowed restarts.
     #[must_use]
     pub fn worst_problem(&self) -> Option<ActorProblem> {
         self.problem_at(Instant::now())

@@ -7,11 +7,12 @@
 //!   the cluster's [`upkeep`].
 //! - [`runner`] runs the attempts that the leader has placed on this node.
 //!
-//! [`supervisor`], [`mailbox`] and [`health`] are what all actors are built with.
+//! [`supervisor`], [`child`], [`mailbox`] and [`health`] are what all actors are built with.
 
 pub mod announce;
 pub mod bulk;
 pub mod checkup;
+pub mod child;
 pub mod fitness;
 mod forges;
 pub mod gateway;
@@ -21,6 +22,7 @@ mod leader;
 pub mod mailbox;
 pub mod metrics;
 pub mod providers;
+mod pulse;
 pub mod queue;
 pub mod root;
 pub mod runner;
@@ -41,6 +43,7 @@ pub mod internals {
     };
     pub use crate::gateway::envelope::{decode, encode};
     pub use crate::health::{ChildInfo, RestartLimit};
+    pub use crate::pulse::{STALL_CHECKS, Sample, StallDetector, Verdict};
     pub use crate::queue::cron::schedule_times;
     pub use crate::queue::expansions::{Action, plan_actions};
     pub use crate::queue::granted_leases::Leases;

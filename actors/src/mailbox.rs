@@ -15,27 +15,33 @@ use parking_lot::Mutex;
 use ractor::{ActorCell, ActorProcessingErr, ActorRef};
 use tokio::task::JoinSet;
 
+use crate::pulse::Pulse;
 use crate::supervisor::Failure;
 
 /// Number of messages waiting for an actor. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Backlog(Arc<AtomicUsize>);
+pub struct Backlog {
+    count: Arc<AtomicUsize>,
+    /// Counts the messages that the actor opens, and the steps of its tasks.
+    pub(crate) pulse: Pulse,
+}
 
 impl Backlog {
     #[must_use]
     pub fn count(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
     }
 }
 
 /// A message in a mailbox. It counts towards the backlog until the actor opens it or the mailbox is dropped.
 pub(crate) struct Mail<M> {
     message: M,
-    _waiting: BacklogGuard,
+    waiting: BacklogGuard,
 }
 
 impl<M> Mail<M> {
     pub(crate) fn open(self) -> M {
+        self.waiting.backlog.pulse.beat();
         self.message
     }
 }
@@ -47,14 +53,14 @@ struct BacklogGuard {
 
 impl BacklogGuard {
     fn new(backlog: &Backlog) -> Self {
-        backlog.0.fetch_add(1, Ordering::Relaxed);
+        backlog.count.fetch_add(1, Ordering::Relaxed);
         Self { backlog: backlog.clone() }
     }
 }
 
 impl Drop for BacklogGuard {
     fn drop(&mut self) {
-        self.backlog.0.fetch_sub(1, Ordering::Relaxed);
+        self.backlog.count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -93,7 +99,7 @@ impl<M: Send + 'static> Address<M> {
 
     /// Returns false when the actor no longer accepts messages.
     pub(crate) fn send(&self, message: M) -> bool {
-        let mail = Mail { message, _waiting: BacklogGuard::new(&self.backlog) };
+        let mail = Mail { message, waiting: BacklogGuard::new(&self.backlog) };
         self.actor.cast(mail).is_ok()
     }
 }
@@ -148,6 +154,7 @@ impl<M: Send + 'static> Tasks<M> {
 
         let name = self.name;
         let address = self.address.clone();
+        let work = address.backlog.pulse.clone().follow(Box::pin(work));
         self.running.spawn(async move {
             match AssertUnwindSafe(work).catch_unwind().await {
                 Ok(Ok(message)) => {

@@ -44,6 +44,9 @@ pub const STALL: &str = "troupe_stall_seconds";
 pub const CLOCK_LAG: &str = "troupe_clock_lag_ratio";
 
 pub const ACTOR_RESTARTS: &str = "troupe_actor_restarts_total";
+pub const ACTOR_STALLS: &str = "troupe_actor_stalls_total";
+pub const ACTOR_MAILBOX: &str = "troupe_actor_mailbox_messages";
+pub const ACTOR_PROGRESS: &str = "troupe_actor_progress_timestamp_seconds";
 pub const ACTORS_DOWN: &str = "troupe_actors_down";
 
 pub const OUTBOX_NOTICES: &str = "troupe_outbox_notices";
@@ -132,6 +135,15 @@ pub fn describe() {
     );
 
     describe_counter!(ACTOR_RESTARTS, "Restarts of this node's supervised actors, by actor");
+    describe_counter!(
+        ACTOR_STALLS,
+        "Times that an actor of this node had work and made no progress, by actor"
+    );
+    describe_gauge!(ACTOR_MAILBOX, "Messages that wait for an actor of this node, by actor");
+    describe_gauge!(
+        ACTOR_PROGRESS,
+        "When an actor of this node last made progress, in seconds since 1970; 0 if it does not run"
+    );
     describe_gauge!(ACTORS_DOWN, "Supervised actors of this node that are not running");
 
     describe_disk_space();

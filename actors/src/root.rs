@@ -10,10 +10,8 @@ use std::time::Duration;
 use attempt::work::Work;
 use domain::{BootId, NodeId, Refusal, Reply};
 use futures::future::BoxFuture;
-use ractor::ActorRef;
 use replication::ClusterStorage;
 use state_machine::{Command, SetDrain};
-use tokio::task::JoinHandle;
 
 use crate::gateway::{
     self, Answer, Gateway, Handler, LeaseAnswer, Outcome, PeerLinks, Rejection, Request, WorkerHeartbeat,
@@ -23,7 +21,7 @@ use crate::leader;
 use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
 use crate::runner::{self, Runners, WorkflowSources};
-use crate::supervisor::{Child, Message, Policy, Supervisor};
+use crate::supervisor::{Child, Policy, Root};
 
 /// Maximum number of tries to tell the cluster that this node is leaving.
 const MAX_LEAVE_TRIES: u32 = 3;
@@ -45,7 +43,8 @@ pub struct ActorDependencies {
     pub gateway: gateway::Options,
     pub queue: queue::Options,
     pub runner: runner::Options,
-    pub policy: Policy,
+    /// May already have other children of the node.
+    pub root: Root,
 }
 
 impl std::fmt::Debug for ActorDependencies {
@@ -59,12 +58,10 @@ pub struct Handle {
     node: NodeId,
     boot: BootId,
     replica: SharedReplica,
-    root: ActorRef<Message>,
-    root_exit: JoinHandle<()>,
+    root: Root,
     gateway: Gateway,
     runners: Runners,
     heartbeats: HeartbeatReceiver,
-    board: StatusBoard,
     outer: OuterHandler,
 }
 
@@ -75,9 +72,9 @@ impl std::fmt::Debug for Handle {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("failed to start the actors: {source}")]
+#[error("failed to start the actors: {why}")]
 pub struct StartError {
-    pub source: ractor::SpawnErr,
+    pub why: String,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -108,7 +105,8 @@ pub async fn start_worker(parts: ActorDependencies, peer: Handler) -> Result<Han
 /// `peer` is set only on a worker. It then handles all requests of the worker's actors, in place of the
 /// `RequestRouter`.
 async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<Handle, StartError> {
-    let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
+    let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, root } = parts;
+    let policy = root.policy().clone();
     let node = runner.facts.node;
     let boot = runner.facts.boot;
     let storage = runner.storage.clone();
@@ -148,12 +146,13 @@ async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<H
             policy.clone(),
         ));
     }
-    children.push(runner_supervisor(runners.clone(), gateway.clone(), sources, policy.clone()));
+    children.push(runner_supervisor(runners.clone(), gateway.clone(), sources, policy));
 
-    let board = policy.board.clone();
-    let (root, root_exit) =
-        Supervisor::start(policy, children).await.map_err(|source| StartError { source })?;
-    Ok(Handle { node, boot, replica, root, root_exit, gateway, runners, heartbeats, board, outer })
+    children.into_iter().for_each(|child| root.add(child));
+    if !root.has_started_all().await {
+        return Err(StartError { why: root.failed().await });
+    }
+    Ok(Handle { node, boot, replica, root, gateway, runners, heartbeats, outer })
 }
 
 async fn remove_half_written_blobs(storage: &ClusterStorage) {
@@ -300,23 +299,18 @@ impl Handle {
 
     #[must_use]
     pub fn board(&self) -> &StatusBoard {
-        &self.board
+        self.root.board()
     }
 
     /// Resolves when the root supervisor gives up, with the actor and the reason. The node must then exit.
-    pub async fn failed(&mut self) -> String {
-        // A join error also means that the supervisor has ended: it panicked or was cancelled.
-        let root_exit = (&mut self.root_exit).await;
-        self.board.fatal_failure().unwrap_or_else(|| format!("the root supervisor ended ({root_exit:?})"))
+    pub async fn failed(&self) -> String {
+        self.root.failed().await
     }
 
     /// Stops all actors and waits for them. Containers keep running; the restarted node adopts them.
-    pub async fn shutdown(mut self) {
-        // An error only means that the supervisor had already stopped.
-        drop(self.root.stop_and_wait(None, None).await);
-        if !self.root_exit.is_finished() {
-            drop((&mut self.root_exit).await);
-        }
+    pub async fn shutdown(self) {
+        self.root.stop();
+        self.root.stopped().await;
     }
 }
 

@@ -1,8 +1,5 @@
-//! A supervisor for ractor actors. It restarts a child that ends, with backoff, and gives up when restarts
-//! are too frequent.
-//!
-//! A [`Child`] is a name and a factory, which is called for each start. It can be an actor, a plain task, or
-//! another [`Supervisor`]. The [`Policy`] sets the delays and limits.
+//! A supervisor for ractor actors. It restarts a [`Child`] that ends or stalls, with backoff, and gives up when
+//! that happens too often. The [`Policy`] sets the delays and limits.
 //!
 //! By default, ractor stops a parent when a child exits, and reports nothing when `pre_start` fails. Here,
 //! both lead to a restart.
@@ -14,14 +11,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::Backoff;
-use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
 
-use crate::health::{ChildInfo, RestartLimit, StatusBoard};
-use crate::mailbox::Backlog;
+pub use crate::child::Child;
+use crate::health::{RestartLimit, StatusBoard};
+use crate::pulse::{CHECK_INTERVAL, StallDetector, Verdict};
+
+/// A supervisor gives up on a child that stalls this often in a row.
+const MAX_STALLS: u32 = 4;
+/// A child that has not stopped within this time is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
 pub struct Policy {
@@ -36,9 +37,16 @@ pub struct Policy {
     pub jitter: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Where supervisors report their children's status.
     pub board: StatusBoard,
+    /// The name under which the supervisor is known on the board. None for the root.
+    pub supervisor: Option<&'static str>,
 }
 
 impl Policy {
+    /// Returns the policy for the supervisor with this name.
+    pub(crate) fn below(&self, supervisor: &'static str) -> Self {
+        Self { supervisor: Some(supervisor), ..self.clone() }
+    }
+
     /// Returns the delay before a restart, given the number of `earlier` restarts within the window.
     fn delay(&self, earlier: usize) -> Duration {
         let full = Backoff::new(self.backoff_min, self.backoff_max).delay(earlier as u32);
@@ -60,6 +68,7 @@ impl Default for Policy {
             window: Duration::from_secs(60),
             jitter: Arc::new(rand::random::<f64>),
             board: StatusBoard::default(),
+            supervisor: None,
         }
     }
 }
@@ -86,7 +95,9 @@ pub enum Failure {
         /// Why the child last ended.
         last: String,
     },
-    /// A supervisor below this one gave up on a child. Restarts were already tried there.
+    #[error("{child} made no progress, also after {restarts} restarts")]
+    Stalled { child: &'static str, restarts: u32 },
+    /// A restart cannot help, for example because a supervisor below this one has already tried that.
     #[error("{why}")]
     Escalated { why: String },
     #[error("the task of {child} panicked: {why}")]
@@ -104,155 +115,6 @@ impl Failure {
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<String> {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
-}
-
-/// Starts a child's actor, linked to the supervisor that is passed in.
-type ChildFactory = Box<dyn Fn(ActorCell) -> BoxFuture<'static, Result<ActorCell, SpawnErr>> + Send + Sync>;
-
-/// A supervised actor's name and the factory that creates the actor on each start.
-pub struct Child {
-    info: ChildInfo,
-    start: ChildFactory,
-}
-
-impl fmt::Debug for Child {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.info.fmt(f)
-    }
-}
-
-impl Child {
-    /// Creates a child from an actor. `make` builds the actor and its arguments on each start.
-    pub fn actor<A, F>(name: &'static str, make: F) -> Self
-    where
-        A: Actor,
-        F: Fn() -> (A, A::Arguments) + Send + Sync + 'static,
-    {
-        let start = move |supervisor: ActorCell| -> BoxFuture<'static, _> {
-            let (actor, arguments) = make();
-            Box::pin(async move {
-                let (child, _) = Actor::spawn_linked(None, actor, arguments, supervisor).await?;
-                Ok(child.get_cell())
-            })
-        };
-
-        let info = ChildInfo { name, kind: short_type_name::<A>(), backlog: None };
-        Self { info, start: Box::new(start) }
-    }
-
-    /// Like [`Child::actor`], for an actor whose waiting messages are counted.
-    pub(crate) fn with_mailbox<A, F>(name: &'static str, make: F) -> Self
-    where
-        A: Actor,
-        F: Fn(Backlog) -> (A, A::Arguments) + Send + Sync + 'static,
-    {
-        let backlog = Backlog::default();
-        let actor_backlog = backlog.clone();
-
-        let mut child = Self::actor(name, move || make(actor_backlog.clone()));
-        child.info.backlog = Some(backlog);
-        child
-    }
-
-    /// Creates a child from a long-running task. The task must end when its token is cancelled; ending
-    /// earlier counts as a failure.
-    pub fn task<F>(name: &'static str, make: F) -> Self
-    where
-        F: Fn(CancellationToken) -> BoxFuture<'static, Result<(), ActorProcessingErr>>
-            + Send
-            + Sync
-            + 'static,
-    {
-        Self::actor(name, move || {
-            let stop = CancellationToken::new();
-            (Task { name }, (make(stop.clone()), stop))
-        })
-    }
-
-    /// Creates a child that is itself a supervisor. `children` builds its children on each start.
-    pub fn supervisor<F>(name: &'static str, policy: Policy, children: F) -> Self
-    where
-        F: Fn() -> Vec<Child> + Send + Sync + 'static,
-    {
-        Self::actor(name, move || (Supervisor { policy: policy.clone() }, children()))
-    }
-}
-
-/// Returns a type's name without its path and type parameters.
-fn short_type_name<T>() -> &'static str {
-    let path = std::any::type_name::<T>().split('<').next().unwrap_or_default();
-    path.rsplit("::").next().unwrap_or_default()
-}
-
-/// Wraps one task in an actor, so that it is supervised. The actor ends when the task does.
-struct Task {
-    name: &'static str,
-}
-
-struct TaskState {
-    tracker: TaskTracker,
-    stop: CancellationToken,
-    // Cancels the task even when the actor is killed and `post_stop` does not run.
-    _guard: DropGuard,
-}
-
-enum TaskMessage {
-    Ended(Result<(), ActorProcessingErr>),
-}
-
-impl ractor::Message for TaskMessage {}
-
-impl Actor for Task {
-    type Msg = TaskMessage;
-    type State = TaskState;
-    type Arguments = (BoxFuture<'static, Result<(), ActorProcessingErr>>, CancellationToken);
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<TaskMessage>,
-        (work, stop): Self::Arguments,
-    ) -> Result<TaskState, ActorProcessingErr> {
-        let tracker = TaskTracker::new();
-        let running = tracker.spawn(work);
-
-        // A second task waits for the first, so that it can report a panic too.
-        let name = self.name;
-        tracker.spawn(async move {
-            let result = running.await.unwrap_or_else(|join| {
-                let failure = match join.try_into_panic() {
-                    Ok(panic) => Failure::panicked(name, &*panic),
-                    Err(join) => Failure::Panicked { child: name, why: join.to_string() },
-                };
-                Err(failure.into())
-            });
-            // Sending fails only if the actor is already stopping, and then the task's end is expected.
-            drop(myself.cast(TaskMessage::Ended(result)));
-        });
-        tracker.close();
-
-        Ok(TaskState { tracker, _guard: stop.clone().drop_guard(), stop })
-    }
-
-    async fn handle(
-        &self,
-        myself: ActorRef<TaskMessage>,
-        TaskMessage::Ended(result): TaskMessage,
-        _state: &mut TaskState,
-    ) -> Result<(), ActorProcessingErr> {
-        result?;
-        myself.stop(Some("its task ended".to_owned()));
-        Ok(())
-    }
-
-    async fn post_stop(
-        &self,
-        _: ActorRef<TaskMessage>,
-        state: &mut TaskState,
-    ) -> Result<(), ActorProcessingErr> {
-        state.stop.cancel();
-        state.tracker.wait().await;
-        Ok(())
-    }
 }
 
 /// Restarts its children when they end. When a child fails too often, the supervisor stops all its children
@@ -280,9 +142,14 @@ impl Supervisor {
     }
 }
 
-/// Timer messages that a supervisor sends to itself.
 #[derive(Debug)]
 pub enum Message {
+    /// Starts one more child.
+    Add(Child),
+    /// Answers once the messages before this one are handled.
+    Confirm(oneshot::Sender<()>),
+    /// Checks the progress of all children. The supervisor sends this to itself.
+    Check,
     /// Restarts the child at this index, whose backoff delay has passed.
     Restart(usize),
 }
@@ -300,9 +167,53 @@ struct Slot {
     running: Option<ActorCell>,
     /// The times of the recent restarts, oldest first.
     restarts: VecDeque<Instant>,
+    detector: StallDetector,
+    /// Why the supervisor has killed the running child, if it has.
+    stall: Option<String>,
 }
 
 impl Supervisor {
+    async fn add_child(
+        &self,
+        myself: &ActorRef<Message>,
+        state: &mut State,
+        mut child: Child,
+    ) -> Result<(), ActorProcessingErr> {
+        child.info.supervisor = self.policy.supervisor;
+        let detector = StallDetector::new(child.longest_wait);
+        let mut slot = Slot { child, running: None, restarts: VecDeque::new(), detector, stall: None };
+
+        self.start_child(myself, &mut slot, state.slots.len()).await?;
+        state.slots.push(slot);
+        Ok(())
+    }
+
+    /// Kills a child that has stalled. Its end then leads to a restart like any other. An actor whose handler
+    /// blocks its thread does not end, so it never runs beside its successor.
+    fn check_progress(&self, slot: &mut Slot) -> Result<(), ActorProcessingErr> {
+        let Some(running) = &slot.running else { return Ok(()) };
+        let child = slot.child.info.name;
+        let board = &self.policy.board;
+
+        let verdict = slot.detector.check(slot.child.sample());
+        let stalls = slot.detector.stalls();
+        board.record_check(child, verdict, stalls);
+        let Verdict::Stalled(time) = verdict else { return Ok(()) };
+
+        if stalls >= MAX_STALLS {
+            return Err(self.give_up(child, Failure::Stalled { child, restarts: stalls - 1 }));
+        }
+        slot.stall = Some(format!("it made no progress for {} s", time.as_secs()));
+        running.kill();
+        Ok(())
+    }
+
+    fn give_up(&self, child: &'static str, failure: Failure) -> ActorProcessingErr {
+        tracing::error!(child, why = %failure, "actor failed too often; giving up");
+        self.policy.board.record_given_up(child, failure.to_string());
+        failure.into()
+    }
+
     async fn start_child(
         &self,
         myself: &ActorRef<Message>,
@@ -330,6 +241,7 @@ impl Supervisor {
         last: String,
     ) -> Result<(), ActorProcessingErr> {
         slot.running = None;
+        let last = slot.stall.take().unwrap_or(last);
 
         // Only the restarts within the window count.
         let now = Instant::now();
@@ -342,10 +254,7 @@ impl Supervisor {
         let window = self.policy.window;
         let board = &self.policy.board;
         if restarts >= self.policy.restarts {
-            let failure = Failure::TooOften { child, restarts, window, last };
-            tracing::error!(child, why = %failure, "actor failed too often; giving up");
-            board.record_given_up(child, failure.to_string());
-            return Err(failure.into());
+            return Err(self.give_up(child, Failure::TooOften { child, restarts, window, last }));
         }
 
         let delay = self.policy.delay(restarts);
@@ -368,7 +277,7 @@ fn find_slot(state: &mut State, id: ActorId) -> Option<(usize, &mut Slot)> {
 /// rarely. This supervisor would never count enough of those failures within its window to give up itself.
 fn is_escalation(error: &ActorProcessingErr) -> bool {
     let failure = error.downcast_ref::<Failure>();
-    matches!(failure, Some(Failure::TooOften { .. } | Failure::Escalated { .. }))
+    matches!(failure, Some(Failure::TooOften { .. } | Failure::Stalled { .. } | Failure::Escalated { .. }))
 }
 
 impl Actor for Supervisor {
@@ -381,24 +290,39 @@ impl Actor for Supervisor {
         myself: ActorRef<Message>,
         children: Vec<Child>,
     ) -> Result<State, ActorProcessingErr> {
-        let mut slots = Vec::with_capacity(children.len());
-        for (index, child) in children.into_iter().enumerate() {
-            let mut slot = Slot { child, running: None, restarts: VecDeque::new() };
-            self.start_child(&myself, &mut slot, index).await?;
-            slots.push(slot);
+        let mut state = State { slots: Vec::new() };
+        for child in children {
+            self.add_child(&myself, &mut state, child).await?;
         }
-        Ok(State { slots })
+
+        myself.send_after(CHECK_INTERVAL, || Message::Check);
+        Ok(state)
     }
 
     async fn handle(
         &self,
         myself: ActorRef<Message>,
-        Message::Restart(index): Message,
+        message: Message,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        match state.slots.get_mut(index) {
-            Some(slot) if slot.running.is_none() => self.start_child(&myself, slot, index).await,
-            _ => Ok(()),
+        match message {
+            Message::Add(child) => self.add_child(&myself, state, child).await,
+            Message::Confirm(done) => {
+                // An error only means that the caller has stopped waiting.
+                let _ = done.send(());
+                Ok(())
+            }
+            Message::Check => {
+                myself.send_after(CHECK_INTERVAL, || Message::Check);
+                if self.policy.supervisor.is_none() {
+                    self.policy.board.record_root_check();
+                }
+                state.slots.iter_mut().try_for_each(|slot| self.check_progress(slot))
+            }
+            Message::Restart(index) => match state.slots.get_mut(index) {
+                Some(slot) if slot.running.is_none() => self.start_child(&myself, slot, index).await,
+                _ => Ok(()),
+            },
         }
     }
 
@@ -433,7 +357,7 @@ impl Actor for Supervisor {
         }
     }
 
-    /// Stops the children in reverse order of their start, and waits for each.
+    /// Stops the children in reverse order of their start, and waits for each that still makes progress.
     async fn post_stop(
         &self,
         myself: ActorRef<Message>,
@@ -443,11 +367,68 @@ impl Actor for Supervisor {
             if let Some(cell) = slot.running.take() {
                 // Unlink first, so that the end of the child is not reported as a failure.
                 cell.unlink(myself.get_cell());
-                // An error only means that the child had already stopped.
-                drop(cell.stop_and_wait(None, None).await);
+                let has_stalled = slot.detector.stalls() > 0;
+                if has_stalled || cell.stop_and_wait(None, Some(STOP_TIMEOUT)).await.is_err() {
+                    cell.kill();
+                }
             }
             self.policy.board.record_stopped(slot.child.info.name);
         }
         Ok(())
+    }
+}
+
+/// The supervisor at the top of a node. The node's parts add their children as they start.
+#[derive(Debug, Clone)]
+pub struct Root {
+    actor: ActorRef<Message>,
+    policy: Policy,
+}
+
+impl Root {
+    /// Needs a tokio runtime.
+    #[must_use]
+    pub fn start(policy: Policy) -> Self {
+        let supervisor = Supervisor::new(policy.clone());
+        let (actor, _) = ractor::ActorRuntime::spawn_instant(None, supervisor, Vec::new())
+            .expect("only an actor with a name can fail to spawn");
+        Self { actor, policy }
+    }
+
+    /// Starts a child soon. It stops before the children that were added earlier.
+    pub fn add(&self, child: Child) {
+        // Sending fails only if the root has ended, which `failed` reports.
+        drop(self.actor.cast(Message::Add(child)));
+    }
+
+    /// Waits until the children that were added so far have started. Returns false if the root has ended.
+    pub(crate) async fn has_started_all(&self) -> bool {
+        let (done, confirmed) = oneshot::channel();
+        self.actor.cast(Message::Confirm(done)).is_ok() && confirmed.await.is_ok()
+    }
+
+    pub(crate) fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    #[must_use]
+    pub fn board(&self) -> &StatusBoard {
+        &self.policy.board
+    }
+
+    /// Resolves when the root gives up, with the actor and the reason. The node must then exit.
+    pub async fn failed(&self) -> String {
+        self.stopped().await;
+        self.board().fatal_failure().unwrap_or_else(|| "the root supervisor ended".to_owned())
+    }
+
+    /// Tells the root to stop all its children.
+    pub fn stop(&self) {
+        self.actor.stop(None);
+    }
+
+    pub(crate) async fn stopped(&self) {
+        // Without a timeout, the wait cannot fail.
+        drop(self.actor.wait(None).await);
     }
 }

@@ -120,7 +120,10 @@ async fn adopted_attempts_keep_their_slots() {
             margin: Duration::from_millis(100),
             reaper: runner::reaper::Options::default(),
         },
-        policy: Policy { backoff_min: Duration::from_millis(1), ..Policy::default() },
+        root: actors::supervisor::Root::start(Policy {
+            backoff_min: Duration::from_millis(1),
+            ..Policy::default()
+        }),
     })
     .await
     .unwrap();

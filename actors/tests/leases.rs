@@ -120,7 +120,10 @@ fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> ActorDepend
             margin: Duration::from_secs(1),
             reaper: runner::reaper::Options::default(),
         },
-        policy: Policy { backoff_min: Duration::from_millis(1), ..Policy::default() },
+        root: actors::supervisor::Root::start(Policy {
+            backoff_min: Duration::from_millis(1),
+            ..Policy::default()
+        }),
     }
 }
 

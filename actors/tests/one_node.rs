@@ -68,7 +68,10 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Acto
             margin: Duration::from_millis(100),
             reaper: reaper::Options { every: Duration::from_millis(10), ..reaper::Options::default() },
         },
-        policy: Policy { backoff_min: Duration::from_millis(1), ..Policy::default() },
+        root: actors::supervisor::Root::start(Policy {
+            backoff_min: Duration::from_millis(1),
+            ..Policy::default()
+        }),
     }
 }
 

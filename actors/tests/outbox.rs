@@ -91,7 +91,10 @@ fn parts(
             margin: Duration::from_millis(100),
             reaper: reaper::Options::default(),
         },
-        policy: Policy { backoff_min: Duration::from_millis(1), ..Policy::default() },
+        root: actors::supervisor::Root::start(Policy {
+            backoff_min: Duration::from_millis(1),
+            ..Policy::default()
+        }),
     }
 }
 

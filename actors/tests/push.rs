@@ -151,7 +151,7 @@ async fn start_on(
             storage: shelf.clone(),
             reaper,
         },
-        policy: Policy::default(),
+        root: actors::supervisor::Root::start(Policy::default()),
     })
     .await
     .unwrap();

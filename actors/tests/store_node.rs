@@ -103,7 +103,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
             margin: Duration::from_secs(1),
             reaper: runner::reaper::Options::default(),
         },
-        policy: Policy::default(),
+        root: actors::supervisor::Root::start(Policy::default()),
     })
     .await
     .unwrap();

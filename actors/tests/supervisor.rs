@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actors::health::{ActorProblem, ActorStatus, StatusBoard};
-use actors::supervisor::{Child, Policy, Supervisor};
+use actors::supervisor::{Child, Policy, Root, Supervisor};
 use fixtures::wait::{Wait, saw};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
@@ -19,7 +19,7 @@ fn policy(restarts: usize) -> Policy {
         restarts,
         window: Duration::from_secs(3600),
         jitter: Arc::new(|| 0.5),
-        board: StatusBoard::default(),
+        ..Policy::default()
     }
 }
 
@@ -180,4 +180,37 @@ async fn panicked_task_is_restarted_and_a_stopped_one_ends_before_its_supervisor
     supervisor.stop_and_wait(None, None).await.unwrap();
     over.await.unwrap();
     assert!(ended.load(Ordering::SeqCst), "the supervisor ended before its task");
+}
+
+#[tokio::test(start_paused = true)]
+async fn task_that_hangs_is_restarted_and_at_last_given_up() {
+    let (starts, mut started) = watch::channel(0);
+    let hangs = Child::task("stuck", move |_| {
+        starts.send_modify(|starts| *starts += 1);
+        Box::pin(std::future::pending())
+    });
+    let root = Root::start(policy(10));
+    root.add(hangs.with_timer(Duration::ZERO));
+
+    started.wait_for(|starts| *starts == 2).await.unwrap();
+    let problem = root.board().worst_problem().unwrap().to_string();
+    assert_eq!(problem, "stuck made no progress for 10 s, and is being restarted");
+    assert_eq!(root.board().stalled_again(), None);
+
+    started.wait_for(|starts| *starts == 3).await.unwrap();
+    assert_eq!(root.board().stalled_again(), Some("stuck"));
+
+    assert_eq!(root.failed().await, "stuck made no progress, also after 3 restarts");
+    assert_eq!(*started.borrow(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn root_that_has_ended_no_longer_counts_as_supervising() {
+    let root = Root::start(policy(10));
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert!(root.board().is_supervised());
+
+    root.stop();
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert!(!root.board().is_supervised());
 }

@@ -265,7 +265,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} takes no work because of its disk, its keys, its firewall or its driver"
+          summary: "{{ $labels.instance }} takes no work because of its disk, its keys, its firewall, its driver or a hang"
           description: See why with `troupe health`.
 
       - alert: TroupeOpenFilesHigh
@@ -314,6 +314,13 @@ groups:
         annotations:
           summary: "An actor of {{ $labels.instance }} is not running"
           description: See its last error with `troupe node actors`.
+
+      - alert: TroupeActorStalled
+        expr: increase(troupe_actor_stalls_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The actor {{ $labels.actor }} of {{ $labels.instance }} had work and made no progress"
+          description: See its restarts with `troupe node actors`, and read the node's log.
 
       - alert: TroupeActorRestarting
         expr: increase(troupe_actor_restarts_total[15m]) > 3

@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::dto::{CreatedToken, NewToken};
@@ -50,7 +51,7 @@ impl AdminSocket {
     }
 
     /// Runs until the future is dropped.
-    pub(crate) async fn serve(self, store: Store, node: NodeId, board: TaskBoard) {
+    pub(crate) async fn serve(self: Arc<Self>, store: Store, node: NodeId, board: TaskBoard) {
         loop {
             let accepted = self.listener.accept().await;
             board.record_for(Task::Listeners, "admin.sock", &accepted);

@@ -2,13 +2,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
 use attempt::ContainerWork;
 use storage::traced::blocking;
+use tokio::sync::watch;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -16,7 +15,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct InitInstaller {
     data: PathBuf,
-    is_done: Arc<AtomicBool>,
+    is_done: watch::Sender<bool>,
 }
 
 impl InitInstaller {
@@ -31,7 +30,7 @@ impl InitInstaller {
             }
             installed => installed.map(|_| true)?,
         };
-        Ok(Self { data: data.to_owned(), is_done: Arc::new(is_done.into()) })
+        Ok(Self { data: data.to_owned(), is_done: watch::Sender::new(is_done) })
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -40,20 +39,23 @@ impl InitInstaller {
 
     /// Tries until the init is installed.
     pub(crate) async fn finish(self) {
-        while !self.is_done.load(Ordering::Relaxed) {
+        while !*self.is_done.borrow() {
             tokio::time::sleep(RETRY_DELAY).await;
             let data = self.data.clone();
-            self.is_done
-                .store(blocking(move || init_binary::install(&data)).await.is_ok(), Ordering::Relaxed);
+            self.is_done.send_replace(blocking(move || init_binary::install(&data)).await.is_ok());
         }
+    }
+
+    pub(crate) async fn until_installed(&self) {
+        // The wait cannot fail, because this value holds the sender.
+        drop(self.is_done.subscribe().wait_for(|is_done| *is_done).await);
     }
 }
 
 /// Adds the disks that jobs write to, such as Docker's, to a node's `other` obstacles. `work` is None without slots.
 pub(crate) fn add(other: Fitness, init: InitInstaller, work: Option<ContainerWork>) -> Fitness {
     other.with_check(move || {
-        let is_full = !init.is_done.load(Ordering::Relaxed)
-            || work.as_ref().is_some_and(ContainerWork::lacks_disk_space);
+        let is_full = !*init.is_done.borrow() || work.as_ref().is_some_and(ContainerWork::lacks_disk_space);
         is_full.then_some(Obstacle::DiskFull)
     })
 }

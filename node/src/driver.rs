@@ -10,6 +10,7 @@ use actors::fitness::{Fitness, Obstacle};
 use machines::{Driver, Program};
 
 use crate::config;
+use crate::server::Services;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const AGENT_PREFIX: &str = "troupe-agent-";
@@ -123,26 +124,21 @@ fn link_agents(given: &Path, own: &Path, into: &Path) -> io::Result<()> {
 }
 
 /// Adds a failing driver, a full host and the folders that jobs have left there to a node's `other` obstacles. Also
-/// returns the task that asks the driver.
-pub(crate) fn watch(
-    other: Fitness,
-    driver: Option<Driver>,
-) -> (Fitness, impl Future<Output = ()> + Send + use<>) {
-    let watched = driver.clone();
-    let obstacle = move || {
-        let driver = watched.as_ref()?;
-        driver.failure().or_else(|| driver.host().lack_of_room()).map(Obstacle::Driver)
-    };
-    let inspected = driver.clone();
-    let leftovers = move || inspected.as_ref()?.host().leftovers().map(Obstacle::Leftovers);
-    let fitness = other.with_check(obstacle).with_check(leftovers);
-    let task = async move {
-        let Some(driver) = driver else { return };
-        loop {
-            // The driver keeps the result.
-            drop(driver.list().await);
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
-    };
-    (fitness, task)
+/// starts the task that asks the driver.
+pub(crate) fn watch(other: Fitness, driver: Driver, services: &Services) -> Fitness {
+    let asked = driver.clone();
+    services.add("driver", move || ask_regularly(asked.clone()));
+
+    other.with_check(move || {
+        let failure = driver.failure().or_else(|| driver.host().lack_of_room()).map(Obstacle::Driver);
+        failure.into_iter().chain(driver.host().leftovers().map(Obstacle::Leftovers))
+    })
+}
+
+async fn ask_regularly(driver: Driver) {
+    loop {
+        // The driver keeps the result.
+        drop(driver.list().await);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }

@@ -27,7 +27,7 @@ impl TaskHost for NodeHost {
     fn log(&self, task: Task, subject: &str, event: TaskEvent<'_>) {
         let TaskRules { name: task, action, visibility, .. } = task.rules();
         let subject = Some(subject).filter(|subject| !subject.is_empty());
-        let is_quiet = visibility == Visibility::WhenLasting;
+        let is_quiet = matches!(visibility, Visibility::WhenLasting | Visibility::Proof);
         match event {
             TaskEvent::Failure { error, tries, is_lasting: false } if is_quiet => {
                 tracing::debug!(task, subject, error, tries, "failed to {action}");

@@ -10,7 +10,6 @@ use actors::replica::SharedReplica;
 use actors::root::{self, ActorDependencies, Handle};
 use actors::runner::{WorkflowSources, reaper};
 use actors::shells::ShellsAndStorage;
-use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
@@ -27,8 +26,6 @@ use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
 use forge_api::ForgeClient;
 use forge_api::github::App;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use git::Mirrors;
 use raft_store::Store;
 use replication::ClusterStorage;
@@ -49,7 +46,9 @@ use crate::config::{self, Config};
 use crate::disk_fitness::{self, InitInstaller};
 use crate::driver;
 use crate::engine_options::{disk_budget, docker_options, reachable};
-use api::health::obstacles;
+use crate::proofs;
+use crate::server::Services;
+use api::health::obstacles::FirewallKeeper;
 
 /// Timeout for one git command. Long enough to fetch a large repository.
 const GIT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -93,6 +92,7 @@ pub(crate) struct NodeContext {
     pub(crate) fitness: Fitness,
     pub(crate) access: ClusterAccess,
     pub(crate) tasks: TaskBoard,
+    pub(crate) services: Services,
 }
 
 pub(crate) enum ClusterAccess {
@@ -119,8 +119,6 @@ pub(crate) struct RunningActors {
     pub(crate) sources: WorkflowSources,
     pub(crate) work: ContainerWork,
     pub(crate) outputs: WorkerLinks,
-    /// A background task that keeps the jobs' firewall rules in place, and watches the driver. The caller must spawn it.
-    pub(crate) guard: BoxFuture<'static, ()>,
 }
 
 pub(crate) async fn start(
@@ -128,7 +126,7 @@ pub(crate) async fn start(
     context: NodeContext,
     program: &Path,
 ) -> Result<RunningActors, Error> {
-    let NodeContext { node, boot, name, http_addr, fitness, access, tasks } = context;
+    let NodeContext { node, boot, name, http_addr, fitness, access, tasks, services } = context;
     // Docker mounts directories only by absolute path.
     let data = std::path::absolute(&config.node.data_dir)
         .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
@@ -161,10 +159,12 @@ pub(crate) async fn start(
         }
         (None, config::Executor::Fake) => Backend::Engine(Arc::new(FakeEngine::new(init.path()))),
     };
-    let guarded = backend.engine().filter(|_| config.node.slots > 0).cloned();
-    let (fitness, guard) = obstacles::watch(fitness, guarded, tasks.clone());
-    let (fitness, driver_check) = driver::watch(fitness, driver);
-    let guard = futures::future::join(guard, driver_check).map(drop);
+    let fitness = match backend.engine().filter(|_| config.node.slots > 0) {
+        Some(engine) => watch_engine(fitness, Arc::clone(engine), init.clone(), tasks.clone(), &services),
+        None => fitness,
+    };
+    let fitness =
+        driver.into_iter().fold(fitness, |fitness, driver| driver::watch(fitness, driver, &services));
     let traits = node_traits(config, &attempts)?;
     let images = backend.engine().and_then(|engine| runner_images(config, &traits, engine, &storage));
     let peer: Arc<dyn PeerServices> = match &access {
@@ -182,8 +182,7 @@ pub(crate) async fn start(
     let published = published_actions(&config.actions, &data, program);
     let work = work.with_published_actions(published.clone());
     let fitness = disk_fitness::add(fitness, init.clone(), (config.node.slots > 0).then(|| work.clone()));
-    // The firewall is set up by the init.
-    let guard = init.finish().then(|()| guard);
+    services.add("init installer", move || init.clone().finish());
     let output = Arc::new(ShellsAndStorage {
         work: Arc::new(work.clone()),
         storage: storage.clone(),
@@ -212,6 +211,7 @@ pub(crate) async fn start(
         queue: queue::Options {
             lease,
             safe_job_time,
+            propose_timeout: Duration::from_millis(config.raft.propose_timeout_ms),
             retention: config.queue.retention(),
             memory: Duration::from_secs(config.queue.memory_seconds),
             statement_retention: Duration::from_secs(config.artifacts.provenance_days * 24 * 3600),
@@ -235,7 +235,7 @@ pub(crate) async fn start(
             storage: storage.clone(),
             reaper: reaper::Options::default(),
         },
-        policy: Policy::default(),
+        root: services.root.clone(),
     };
     let actors = match access {
         ClusterAccess::Peer(peer) => {
@@ -264,7 +264,31 @@ pub(crate) async fn start(
             .await?
         }
     };
-    Ok(RunningActors { actors, storage, fitness, mirrors, sources, work, outputs, guard: Box::pin(guard) })
+    Ok(RunningActors { actors, storage, fitness, mirrors, sources, work, outputs })
+}
+
+/// Adds the firewall to a node's `other` obstacles. Starts the tasks that keep its rules and ping the engine.
+fn watch_engine(
+    other: Fitness,
+    engine: Arc<dyn ContainerEngine>,
+    init: InitInstaller,
+    tasks: TaskBoard,
+    services: &Services,
+) -> Fitness {
+    let firewall = FirewallKeeper::new(Arc::clone(&engine), tasks.clone());
+    let fitness = firewall.add_to(other);
+
+    services.add("engine proof", move || proofs::prove_engine(tasks.clone(), Arc::clone(&engine)));
+    // The firewall is set up by the init.
+    services.add("firewall", move || {
+        let init = init.clone();
+        let firewall = firewall.clone();
+        async move {
+            init.until_installed().await;
+            firewall.run().await;
+        }
+    });
+    fitness
 }
 
 /// Returns `None` if jobs run as plain processes.

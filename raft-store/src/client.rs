@@ -114,6 +114,7 @@ impl Client {
             // Free space on this machine does not matter: the leader checks its own disk.
             space: watch::channel(Space::default()).1,
             forward_timeout: options.propose,
+            hand_over_timeout: REQUEST_TIMEOUT,
         };
         tasks.spawn(proposer.run(pending, shutdown.clone()));
 

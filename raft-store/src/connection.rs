@@ -6,7 +6,6 @@
 //! The *greeting* is the first message on a link: it says who calls, and whom it wants to reach. A *guest* is
 //! a caller that has a certificate of the cluster's CA, but does not call as a member.
 
-use std::fmt;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -14,11 +13,8 @@ use std::time::Duration;
 
 use domain::{BootId, ClusterId};
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use openraft::alias::{SnapshotOf, VoteOf};
-use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::disk::{SharedDisk, blocking};
@@ -34,8 +30,6 @@ use crate::wire::{self, Frame, Hello, Request, Response, SNAPSHOT_CHUNK_BYTES, W
 const MAX_IDLE_REUSE: Duration = Duration::from_secs(30);
 /// The slowest expected rate for verifying and installing a snapshot. Used to scale the timeout.
 const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
-/// The minimum timeout for an append, which gives a follower with a slow disk time to sync.
-const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The slowest expected network speed. Used to scale an append's timeout with its size.
 const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
 
@@ -123,7 +117,6 @@ pub(crate) struct Connection {
     address: NodeAddress,
     /// The link of the last successful call, kept for the next call.
     idle_link: Option<IdleLink>,
-    pending_exchange: PendingExchange,
     /// Holds the encoded request, and then its response. It is reused to avoid allocations.
     frame_buffer: Frame,
 }
@@ -146,49 +139,6 @@ impl IdleLink {
         let mut byte = [0];
         let read = self.link.stream.read(&mut byte).now_or_never();
         read.is_none().then_some(self.link)
-    }
-}
-
-/// Holds an unfinished *exchange*, if there is one, so that the next call can finish it. An exchange opens a
-/// link, or sends one request and reads the response.
-///
-/// A call with a vote or a heartbeat is abandoned after a short timeout. On a slow network or a busy machine,
-/// the exchange can take several times as long. If each call started over with a new link, no heartbeat would
-/// ever succeed.
-///
-/// The mutex is never locked. It only makes this type `Sync`.
-#[derive(Default)]
-struct PendingExchange(Mutex<Option<BoxFuture<'static, io::Result<IdleLink>>>>);
-
-impl PendingExchange {
-    /// Runs `work` to its end. If this call is dropped first, [`Self::resume`] goes on with the work.
-    async fn run(
-        &mut self,
-        work: impl Future<Output = io::Result<Channel>> + Send + 'static,
-    ) -> io::Result<IdleLink> {
-        let last_used = Instant::now();
-        let exchange = async move { Ok(IdleLink { link: work.await?, last_used }) };
-
-        let done = self.slot().insert(exchange.boxed()).await;
-        *self.slot() = None;
-        done
-    }
-
-    /// Waits for the exchange that an abandoned call left behind. Returns its link if the exchange succeeded.
-    async fn resume(&mut self) -> Option<IdleLink> {
-        let done = self.slot().as_mut()?.await;
-        *self.slot() = None;
-        done.ok()
-    }
-
-    fn slot(&mut self) -> &mut Option<BoxFuture<'static, io::Result<IdleLink>>> {
-        self.0.get_mut()
-    }
-}
-
-impl fmt::Debug for PendingExchange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PendingExchange").finish_non_exhaustive()
     }
 }
 
@@ -219,33 +169,18 @@ impl Connection {
     }
 
     fn with_target(connector: Connector, target: Option<u64>, address: NodeAddress) -> Self {
-        Self {
-            connector,
-            target,
-            address,
-            idle_link: None,
-            pending_exchange: PendingExchange::default(),
-            frame_buffer: Frame::default(),
-        }
+        Self { connector, target, address, idle_link: None, frame_buffer: Frame::default() }
     }
 
-    /// Finishes a pending exchange, then returns the link that is left over or opens a new one. The caller
-    /// owns the link, so a cancelled call drops it. No later call can find a half-read response on it.
+    /// Returns the link of the last call, or opens a new one. The caller owns the link, so a cancelled call
+    /// drops it. No later call can find a half-read response on it.
     async fn take_link(&mut self) -> io::Result<Channel> {
-        let left_over = self.pending_exchange.resume().await.or_else(|| self.idle_link.take());
-        if let Some(link) = left_over.and_then(IdleLink::into_reusable) {
+        if let Some(link) = self.idle_link.take().and_then(IdleLink::into_reusable) {
             return Ok(link);
         }
 
-        let connector = self.connector.clone();
-        let target = self.target;
-        let address = self.address.clone();
-
-        let open = async move {
-            let target = target.map(|id| (id, address.name.as_str()));
-            connector.open(&address.cluster_addr, target).await
-        };
-        Ok(self.pending_exchange.run(open).await?.link)
+        let target = self.target.map(|id| (id, self.address.name.as_str()));
+        self.connector.open(&self.address.cluster_addr, target).await
     }
 
     /// Opens a link for the next call, unless there is one. Sends no request.
@@ -261,50 +196,15 @@ impl Connection {
         self.exchange_frame(limit).await
     }
 
-    /// Like [`Self::call`], but keeps the link open after a timeout. The next call first waits for the late
-    /// response and discards it.
-    ///
-    /// Two timers start when this call begins to send. After `call_limit`, the call gives up. After
-    /// `exchange_limit`, which is at least as long, the next call stops waiting and opens a new link.
-    pub(crate) async fn call_and_keep_link(
-        &mut self,
-        request: &Request,
-        call_limit: Duration,
-    ) -> io::Result<Response> {
-        let exchange_limit = self.connector.connect_timeout.max(call_limit);
-
-        // The exchange may outlive this call, so it needs a buffer of its own.
-        let mut frame = Frame::default();
-        frame.put(request)?;
-        let mut link = self.take_link().await?;
-
-        // A `PendingExchange` returns only the link, so the response comes back through a channel.
-        let (response_sender, response_receiver) = oneshot::channel();
-        let exchange = async move {
-            frame.send(&mut link.stream).await?;
-            let response: Response = frame.receive(&mut link.stream).await?;
-            // If the call was abandoned, the receiver is gone and the response is discarded.
-            let _ = response_sender.send(response);
-            Ok(link)
-        };
-
-        let resumable = self.pending_exchange.run(with_timeout(exchange_limit, exchange));
-        let idle_link = with_timeout(call_limit, resumable).await?;
-        self.idle_link = Some(idle_link);
-        response_receiver.await.map_err(io::Error::other)
-    }
-
-    /// Sends log entries with a timeout that grows with their size. Openraft's own timeout is one heartbeat
-    /// `interval`, which a slow network or disk would exceed on every retry.
+    /// Like [`Self::call`] for log entries. Adds the time that their size may need to `limit`.
     pub(crate) async fn send_entries(
         &mut self,
         request: &Request,
-        interval: Duration,
-    ) -> io::Result<Response> {
-        let bytes = self.frame_buffer.put(request)? as u64;
+        limit: Duration,
+    ) -> Result<Response, CallError> {
+        let bytes = self.frame_buffer.put(request).map_err(CallError::NotSent)? as u64;
         let transfer_time = Duration::from_micros(bytes * 1_000_000 / MIN_NETWORK_BYTES_PER_SECOND);
-        let limit = interval.max(MIN_APPEND_TIMEOUT) + transfer_time;
-        self.exchange_frame(limit).await.map_err(CallError::into_io)
+        self.exchange_frame(limit + transfer_time).await
     }
 
     /// Sends the request that is already encoded in `self.frame_buffer`, and waits for the response.

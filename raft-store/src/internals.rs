@@ -8,6 +8,10 @@ pub mod checkpoints {
     pub use crate::checkpoints::{Checkpoints, KEPT_PER_STRIDE, STRIDES};
 }
 
+pub mod elections {
+    pub use crate::members::elections::{Awaited, patience};
+}
+
 pub mod encoding {
     pub use crate::encoding::{Encodable, InvalidRecord, Membership, Vote};
 }

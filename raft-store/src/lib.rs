@@ -67,8 +67,8 @@ pub use disk_space::Space;
 pub use log::{LogDoubt, LogSizes, LogStore};
 pub use members::{
     CertificateError, ClusterKeys, CopyNotice, InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket,
-    JoiningNode, KeySource, Member, MembersError, RefusedCopy, RemovalNotice, Role, Standing, Voting,
-    forget_join, joined_cluster, mark_joined,
+    JoiningNode, KeySource, LinkFault, Member, MembersError, RefusedCopy, RemovalNotice, Role, Standing,
+    Voting, forget_join, joined_cluster, mark_joined,
 };
 pub use metrics::describe as describe_metrics;
 pub use on_behalf::AuthorizedStore;

@@ -1,5 +1,8 @@
 //! Implements openraft's network over cluster links. Each openraft client has its own connection, so that
 //! snapshots and large appends do not delay heartbeats.
+//!
+//! Openraft counts an answer however late it comes, and leaves it to the network to give a request up. So the
+//! limits here are much longer than the ones that openraft suggests.
 
 mod acknowledged;
 
@@ -7,7 +10,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -16,16 +20,21 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use tokio::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::connection::{CallError, Connection, Connector, unexpected, with_timeout};
+use crate::connection::{CallError, Connection, Connector, unexpected};
 use crate::metrics::{HEARTBEAT_SECONDS, REPLICATE_SECONDS};
 use crate::quarantine::Quarantine;
 use crate::snapshot::SnapshotFile;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{AppendAnswer, Request, Response};
 use acknowledged::AcknowledgedEntry;
+
+/// The first timeout for an append of entries. It doubles while a member's disk needs longer to sync.
+const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest timeout for a request that the member answers only after a sync.
+const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// Creates openraft's clients for the other nodes.
 #[derive(Debug)]
@@ -34,6 +43,8 @@ pub struct Network {
     quarantine: Quarantine,
     /// See [`Network::losses`].
     losses: Arc<AtomicU64>,
+    /// See [`Network::mute_switch`].
+    is_muted: Arc<AtomicBool>,
     peers: BTreeMap<u64, Arc<Peer>>,
 }
 
@@ -41,20 +52,31 @@ pub struct Network {
 #[derive(Debug)]
 struct Peer {
     address: NodeAddress,
-    /// The connection for all vote requests to this node. Openraft creates a new client for each vote, and
-    /// its timeout (two fifths of the election timeout) may be too short to open a new link.
-    votes: Mutex<Connection>,
+    /// The connection of the last vote request, unless a request is using it. Openraft creates a new client
+    /// for each vote, and a new link takes three more round trips.
+    votes: Mutex<Option<Connection>>,
     acknowledged: AcknowledgedEntry,
 }
 
 impl Network {
     pub fn new(connector: Connector, quarantine: Quarantine) -> Self {
-        Self { connector, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
+        Self {
+            connector,
+            quarantine,
+            losses: Arc::default(),
+            is_muted: Arc::default(),
+            peers: BTreeMap::new(),
+        }
     }
 
     /// Returns the shared counter of times that a member had lost entries after acknowledging them.
     pub(crate) fn losses(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.losses)
+    }
+
+    /// Returns the switch that stops all heartbeats and entries of this node, so that the others elect a leader.
+    pub(crate) fn mute_switch(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_muted)
     }
 }
 
@@ -63,27 +85,38 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &NodeAddress) -> Client {
         // A node that has moved gets a new `Peer`, because the vote connection goes to the old address.
-        let connection = || Connection::new(self.connector.clone(), target, node.clone());
         let peer = match self.peers.get(&target) {
             Some(peer) if peer.address == *node => Arc::clone(peer),
             _ => Arc::new(Peer {
                 address: node.clone(),
-                votes: Mutex::new(connection()),
+                votes: Mutex::default(),
                 acknowledged: AcknowledgedEntry::new(node.clone(), self.losses()),
             }),
         };
 
         self.peers.insert(target, Arc::clone(&peer));
-        Client { replication: connection(), peer, quarantine: self.quarantine.clone() }
+        Client {
+            connector: self.connector.clone(),
+            target,
+            replication: Connection::new(self.connector.clone(), target, node.clone()),
+            append_timeout: MIN_APPEND_TIMEOUT,
+            peer,
+            quarantine: self.quarantine.clone(),
+            is_muted: self.mute_switch(),
+        }
     }
 }
 
 /// Sends openraft's requests to one node.
 #[derive(Debug)]
 pub struct Client {
+    connector: Connector,
+    target: u64,
     replication: Connection,
+    append_timeout: Duration,
     peer: Arc<Peer>,
     quarantine: Quarantine,
+    is_muted: Arc<AtomicBool>,
 }
 
 fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
@@ -96,7 +129,7 @@ macro_rules! expect_response {
         match $result {
             Ok($answer(response)) => Ok(response),
             Ok(other) => Err(unreachable(&unexpected(other))),
-            Err(error) => Err(unreachable(&error)),
+            Err(error) => Err(unreachable(&error.into_io())),
         }
     };
 }
@@ -107,7 +140,6 @@ impl Client {
         &self,
         rpc: VoteRequest<TypeConfig>,
         into_request: fn(VoteRequest<TypeConfig>) -> Request,
-        option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         // This node is the candidate. It must not be elected if it knows that its log lacks entries, or may
         // lack them because it is in quarantine after a loss of data.
@@ -115,12 +147,29 @@ impl Client {
             return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
         }
 
-        let ask = async {
-            self.peer.votes.lock().await.call_and_keep_link(&into_request(rpc), option.hard_ttl()).await
-        };
-        // Openraft never cancels a vote request. Without this timeout, the requests of past elections would
-        // queue up for a silent node.
-        expect_response!(with_timeout(option.hard_ttl(), ask).await, Response::Vote)
+        let kept = self.peer.votes.lock().take();
+        let mut connection = kept.unwrap_or_else(|| {
+            Connection::new(self.connector.clone(), self.target, self.peer.address.clone())
+        });
+
+        let answer = connection.call(&into_request(rpc), MAX_SYNC_TIMEOUT).await;
+        if answer.is_ok() {
+            *self.peer.votes.lock() = Some(connection);
+        }
+        expect_response!(answer, Response::Vote)
+    }
+
+    /// Sends entries, and adapts the timeout of the next ones. A retry brings newer entries that need a sync of
+    /// their own, so a fixed timeout would never get an answer from a slower disk.
+    async fn send_entries(&mut self, request: &Request) -> Result<Response, CallError> {
+        let since = Instant::now();
+        let limit = self.append_timeout.max(self.connector.connect_timeout);
+        let answer = self.replication.send_entries(request, limit).await;
+
+        if !matches!(answer, Err(CallError::NotSent(_))) {
+            self.append_timeout = (since.elapsed() * 2).clamp(MIN_APPEND_TIMEOUT, MAX_SYNC_TIMEOUT);
+        }
+        answer
     }
 }
 
@@ -130,8 +179,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if self.is_muted.load(Ordering::Relaxed) {
+            return Err(unreachable(&io::Error::other("this node is giving up its leadership")));
+        }
+
         let since = Instant::now();
         let is_heartbeat = rpc.entries.is_empty();
         // Note what the member has acknowledged so far, to find out from its answer whether it has lost
@@ -140,11 +193,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let previous = rpc.prev_log_id;
 
         let request = Request::Append(rpc);
-        let interval = option.hard_ttl();
         let result = if is_heartbeat {
-            self.replication.call_and_keep_link(&request, interval).await
+            self.replication.call(&request, self.connector.connect_timeout).await
         } else {
-            self.replication.send_entries(&request, interval).await
+            self.send_entries(&request).await
         };
 
         let answer = expect_response!(result, Response::Append)?;
@@ -169,26 +221,27 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(rpc, Request::Vote, option).await
+        self.ask_for_vote(rpc, Request::Vote).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(rpc, Request::PreVote, option).await
+        self.ask_for_vote(rpc, Request::PreVote).await
     }
 
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let result = self.replication.call(&Request::TransferLeader(request), option.hard_ttl()).await;
-        expect_response!(result.map_err(CallError::into_io), Response::TransferLeader)
+        let request = Request::TransferLeader(request);
+        let result = self.replication.call(&request, self.connector.connect_timeout).await;
+        expect_response!(result, Response::TransferLeader)
     }
 
     async fn full_snapshot(

@@ -21,10 +21,22 @@ use crate::{LogDoubt, LogSizes};
 pub struct Timings {
     /// How often the leader sends heartbeats.
     pub heartbeat: Duration,
-    /// A follower starts an election after this long without hearing from a leader, plus up to 20% jitter.
+    /// The shortest time without a leader after which a follower starts an election.
     pub election: Duration,
     /// The timeout for a proposal, including any wait for a leader.
     pub propose: Duration,
+}
+
+impl Timings {
+    /// Returns how long one step on a link may take: the dial, the greeting, or a heartbeat.
+    pub(crate) fn link_timeout(self) -> Duration {
+        self.election * 3
+    }
+
+    /// Returns the longest round trip over which a leader keeps its lease often enough to take writes.
+    pub(crate) fn longest_round_trip(self) -> Duration {
+        self.election * 2 / 3
+    }
 }
 
 impl Default for Timings {
@@ -138,12 +150,12 @@ pub fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenEr
     let config = Config {
         cluster_name: "troupe".to_owned(),
         heartbeat_interval: millis(timings.heartbeat),
-        // Before an election, openraft waits for `election_timeout_max`, which it calls the leader's lease,
-        // and then for a random time between the minimum and the maximum. With these fractions, the total is
-        // 1 to 1.2 times the configured timeout. The random part keeps two nodes from starting an election at
-        // once.
-        election_timeout_min: millis(timings.election) * 2 / 5,
-        election_timeout_max: millis(timings.election) * 3 / 5,
+        // The module `members::elections` starts elections instead of openraft. The maximum is then only the
+        // leader's *lease*: for this long, its followers vote for no other node. The leader takes writes only
+        // while a quorum has acknowledged it within that time.
+        enable_elect: false,
+        election_timeout_min: millis(timings.election) * 4 / 5,
+        election_timeout_max: millis(timings.election),
         install_snapshot_timeout: 10_000,
         // Let a full batch of proposals fit into one append request.
         max_payload_entries: crate::proposer::MAX_BATCH as u64,

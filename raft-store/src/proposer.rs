@@ -342,6 +342,8 @@ pub(crate) struct Proposer {
     pub space: watch::Receiver<Space>,
     /// Timeout for the leader's answer to a batch.
     pub forward_timeout: Duration,
+    /// How long a batch waits for a leader that has been replaced.
+    pub hand_over_timeout: Duration,
 }
 
 impl Proposer {
@@ -390,6 +392,7 @@ impl Proposer {
                     space: self.space.clone(),
                     connection: idle_connections.pop(),
                     forward_timeout: self.forward_timeout,
+                    hand_over_timeout: self.hand_over_timeout,
                 };
                 in_flight.spawn(sender.deliver(self.raft.clone(), part));
             }
@@ -427,6 +430,7 @@ struct BatchSender {
     leadership: watch::Receiver<Leadership>,
     connection: Option<LeaderConnection>,
     forward_timeout: Duration,
+    hand_over_timeout: Duration,
 }
 
 impl BatchSender {
@@ -537,7 +541,7 @@ impl BatchSender {
         // A leader that has handed over answers a moment after its successor is known. So the other commands
         // get one election timeout in all. If the leader fell silent, the election has used that time up.
         if batch.iter().any(|pending| pending.answer.is_some()) {
-            tokio::time::sleep_until(sent_at + self.connector.connect_timeout).await;
+            tokio::time::sleep_until(sent_at + self.hand_over_timeout).await;
         }
     }
 }

@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use domain::LogIndex;
-use openraft::ReadPolicy;
+use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::watch;
 
 use crate::connection::{Connection, Connector};
+use crate::options::Timings;
 use crate::planted::{self, Bug};
 use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, until_replaced};
@@ -20,12 +21,14 @@ use crate::wire::{Request, Response};
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Returns the read index. Fails unless this node leads, and a quorum confirms that after this call began.
-pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
+pub(crate) async fn read_index(raft: &RaftHandle, timings: Timings) -> Result<LogIndex, String> {
     if planted::is(Bug::StaleRead) {
         return Ok(0);
     }
 
-    let (read, _) = raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(|e| e.to_string())?;
+    // A heartbeat that is under way does not count, so the confirmation can take two round trips.
+    let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timings.link_timeout());
+    let (read, _) = raft.get_read_log_id(option).await.map_err(|e| e.to_string())?;
     Ok(read.log_id().index)
 }
 
@@ -87,6 +90,7 @@ pub(crate) struct CurrentLeader {
     pub leadership: watch::Receiver<Leadership>,
     /// Timeout for the leader's answer. All callers wait for it, so a dead link must be given up soon.
     pub timeout: Duration,
+    pub timings: Timings,
     /// The connection of the last answer, and the id of the node that gave it.
     pub connection: Option<(u64, Connection)>,
 }
@@ -114,7 +118,7 @@ impl ReadIndexSource for CurrentLeader {
 impl CurrentLeader {
     async fn ask_leader(&mut self, known: Leadership) -> Option<LogIndex> {
         let answer = if known.is_me {
-            read_index(&self.raft).await
+            read_index(&self.raft, self.timings).await
         } else {
             let (leader, address) = known.leader?;
             let mut connection = match self.connection.take() {

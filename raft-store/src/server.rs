@@ -130,6 +130,7 @@ impl Server {
 
     async fn serve_requests(&self, hello: &Hello, mut link: Channel) -> io::Result<()> {
         let mut frame = Frame::default();
+        let mut as_leader_link = None;
         loop {
             // Close the link if the peer is idle or stalls in the middle of a frame, so that it does not
             // count against the link limit forever.
@@ -140,6 +141,10 @@ impl Server {
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Ok(Err(error)) => return Err(error),
             };
+
+            if matches!(request, Request::Append(_)) {
+                as_leader_link.get_or_insert_with(|| self.members.leader_links.count_one());
+            }
 
             let is_guest = hello.target.is_none();
             let response = if is_guest && !is_allowed_for_guests(&request) {
@@ -204,7 +209,11 @@ impl Server {
                 machine: self.clock.machine_time(),
                 cluster: self.clock.confirmed_time(),
             }),
-            Request::ReadIndex => Response::ReadIndex(read_index(&self.raft).await),
+            Request::Echo(text) => {
+                self.members.links.record_call(from);
+                Response::Echo(text)
+            }
+            Request::ReadIndex => Response::ReadIndex(read_index(&self.raft, self.members.timings).await),
             Request::Members(MembersRequest::Standing { cluster_addr }) => {
                 let status = self.members.membership_status(hello, &cluster_addr).await;
                 Response::Members(MembersReply::Standing(status))

@@ -1,12 +1,14 @@
 //! The public interface of a running store: propose, read, watch, and shut down. `open` starts a store.
 
 mod open;
+mod proofs;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cluster_state::ClusterState;
+use common::tasks::Task;
 use domain::{ChangeId, LogIndex};
 use openraft::async_runtime::watch::WatchReceiver;
 use state_machine::{Command, Effect};
@@ -33,6 +35,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long it waits on a node that is in contact with no leader. The node may be in a hand-over, or may have
 /// stood still itself, and then it finds the leader at once.
 const LEADERLESS_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// It waits longer by the round trips of a request that is under way, of its own, and of their confirmations.
+const CATCH_UP_ROUND_TRIPS: u32 = 6;
 
 /// How long shutdown waits for background tasks to release the log after Raft has stopped.
 const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -172,6 +176,7 @@ impl Store {
         }
 
         let limit = if has_leader { CATCH_UP_TIMEOUT } else { LEADERLESS_CATCH_UP_TIMEOUT };
+        let limit = limit + self.inner.members.links.longest_round_trip() * CATCH_UP_ROUND_TRIPS;
         let has_caught_up = self.linearizable_within(limit).await.is_ok();
         let has_missed_leader = !has_caught_up && self.live_leader().is_none();
         self.inner.has_missed_leader.store(has_missed_leader, Ordering::Relaxed);
@@ -180,9 +185,12 @@ impl Store {
 
     async fn linearizable_within(&self, limit: Duration) -> Result<LogIndex, ProposeError> {
         let read = async {
+            let began = tokio::time::Instant::now();
             let index = self.inner.reads.wait().await;
             let mut applied = self.applied();
             applied.wait_for(|now| *now >= index).await.map_err(|_| ProposeError::Stopped)?;
+
+            self.inner.members.tasks.record_proof(Task::ApplyProof, began.elapsed());
             Ok(index)
         };
 

@@ -87,6 +87,8 @@ pub enum Request {
     MembersFor(Bearer, MembersRequest),
     /// Asks what the node's clocks show.
     Clocks,
+    /// Asks for the text back, to prove that a link carries large packets both ways. Since release 0.6.
+    Echo(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -110,6 +112,7 @@ pub enum Response {
     /// so they never receive this variant.
     InQuarantine(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
     Clocks(Clocks),
+    Echo(String),
 }
 
 /// A follower's answer to an append. It leaves out the log ids that the leader knows from its request.

@@ -18,6 +18,8 @@ pub struct Options {
     pub acknowledge: Duration,
     /// How often the leader's children recheck the replicated state when no effect wakes them.
     pub reconcile: Duration,
+    /// How long a proposal can take at most.
+    pub propose_timeout: Duration,
     /// How long the scheduler waits before planning, so that one plan covers a burst of changes.
     pub debounce: Duration,
     /// Timeout for expanding a delivery into runs. After it, the delivery is taken back and retried later.
@@ -51,6 +53,7 @@ impl Default for Options {
             safe_job_time: Duration::ZERO,
             acknowledge: Duration::from_secs(10),
             reconcile: Duration::from_millis(500),
+            propose_timeout: raft_store::Timings::default().propose,
             debounce: Duration::from_millis(2),
             expansion: Duration::from_secs(300),
             retention: Retention::default(),

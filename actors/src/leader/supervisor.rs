@@ -22,6 +22,7 @@ use super::options::Options;
 use crate::forges::{connection_watchers, missed_webhooks, outbox, polling};
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
+use crate::pulse::rest_until;
 use crate::queue::granted_leases::Leases;
 use crate::queue::scheduler::Scheduler;
 use crate::queue::{HeartbeatReceiver, decider, dispatcher, expansions, leases, timer};
@@ -188,7 +189,7 @@ impl State {
         let term = self.leadership.term;
         let leader = self.arguments.context_for_term(term, confirmed);
 
-        let actor = Supervisor::new(self.arguments.policy.clone());
+        let actor = Supervisor::new(self.arguments.policy.below("queue"));
         let (supervisor, _) = Actor::spawn_linked(None, actor, children(&leader), myself.get_cell()).await?;
 
         // From now on, the heartbeats of nodes renew this term's leases.
@@ -252,7 +253,9 @@ async fn confirm(replica: &SharedReplica, interval: Duration) -> Instant {
 
 /// Lists the leader's children in the order in which they start. Their names appear in metrics.
 fn children(leader: &LeaderContext) -> Vec<Child> {
-    let leases = upgrade_task(leader, "leases", leases::run);
+    // The children of the queue wake at each reconciliation, and wait only for proposals.
+    let longest_wait = leader.options.reconcile + leader.options.propose_timeout;
+    let leases = upgrade_task(leader, "leases", leases::run).with_timer(longest_wait);
     // A *drill* restores a backup in order to test it, while the real cluster lives on. Such a cluster must
     // show its backup unchanged, and every child but `leases` starts, sends or deletes something.
     if leader.replica.state().is_drill() {
@@ -263,11 +266,12 @@ fn children(leader: &LeaderContext) -> Vec<Child> {
     vec![
         // The queue.
         leases,
-        task(leader, "dispatcher", dispatcher::run),
-        Child::with_mailbox("scheduler", move |backlog| (Scheduler, (scheduler_context.clone(), backlog))),
-        task(leader, "expansions", expansions::run),
-        task(leader, "decider", decider::run),
-        task(leader, "timer", timer::run),
+        task(leader, "dispatcher", dispatcher::run).with_timer(longest_wait),
+        Child::with_mailbox("scheduler", move |backlog| (Scheduler, (scheduler_context.clone(), backlog)))
+            .with_timer(longest_wait),
+        task(leader, "expansions", expansions::run).with_timer(longest_wait),
+        task(leader, "decider", decider::run).with_timer(longest_wait),
+        task(leader, "timer", timer::run).with_timer(longest_wait + timer::MAX_SLEEP),
         // Forges.
         task(leader, "outbox", outbox::send_statuses),
         task(leader, "deployments", outbox::send_deployments),
@@ -296,7 +300,7 @@ where
     Child::task(name, move |stop| {
         let leader = leader.clone();
         Box::pin(async move {
-            match stop.run_until_cancelled(until_release_is_supported(&*leader.replica)).await {
+            match stop.run_until_cancelled(rest_until(until_release_is_supported(&*leader.replica))).await {
                 Some(()) => run(leader, stop).await,
                 None => Ok(()),
             }

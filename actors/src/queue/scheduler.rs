@@ -23,6 +23,7 @@ use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
     age_seconds, record_job_counts, seconds_between,
 };
+use crate::pulse::rest_until;
 use crate::replica::until_release_is_supported;
 
 /// After a plan that changed nothing, the scheduler pauses this many times as long as the planning took, so
@@ -126,7 +127,7 @@ impl State {
         let covered = self.covered;
 
         self.tasks.spawn(async move {
-            until_release_is_supported(&*leader.replica).await;
+            rest_until(until_release_is_supported(&*leader.replica)).await;
 
             let mut applied = leader.replica.applied();
             tokio::select! {

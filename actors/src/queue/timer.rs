@@ -24,7 +24,7 @@ use crate::wakeups::wait_for_effect;
 /// The shortest sleep. It gives this node time to apply the commands that the timer has just proposed.
 const MIN_SLEEP: Duration = Duration::from_millis(50);
 /// The longest sleep. A change of the system clock takes effect within this time.
-const MAX_SLEEP: Duration = Duration::from_secs(20);
+pub(crate) const MAX_SLEEP: Duration = Duration::from_secs(20);
 /// How often the queue is searched for jobs that have expired.
 const EXPIRY_INTERVAL: Duration = MAX_SLEEP;
 

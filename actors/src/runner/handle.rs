@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use attempt::work::{Survivor, Work};
-use domain::{AttemptId, DeliveryId, Fence, HeldAttempt, Timestamp};
+use domain::{AttemptId, DeliveryId, Fence, HeldAttempt, JobState, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -88,14 +88,23 @@ impl Runners {
     /// the slot of an ended attempt as free, although this node may still be cleaning it up. If all slots are
     /// occupied and a cleanup is slow, a new job would be stuck here. So in that case the attempts that are
     /// slow to clean are left out of the list. The sum then falls short, and the leader places nothing here.
+    ///
+    /// An unfit node also leaves out the attempts that have not started, so that the leader places them elsewhere.
     pub(super) fn offer(&self) -> Offer {
         let slots = usize::from(self.context.options.facts.capacity.slots);
+        let node = self.context.options.facts.node;
+        let state = self.context.replica.state();
+        let is_unfit = !self.context.options.fitness.obstacles().is_empty();
+
         let runners = self.context.active_runners();
         // A runner that has only its result left to report occupies no slot. It still counts against `free_slots`.
         let are_all_occupied = runners.values().filter(|runner| runner.slot.is_some()).count() >= slots;
-        let is_left_out = |runner: &ActiveRunner| are_all_occupied && runner.is_slow_to_clean();
+        let is_left_out = |id: AttemptId, runner: &ActiveRunner| {
+            let is_placed = current_job_state(&state, node, id, runner.fence) == Some(JobState::Placed);
+            (are_all_occupied && runner.is_slow_to_clean()) || (is_unfit && is_placed)
+        };
 
-        let listed = runners.iter().filter(|(_, runner)| !is_left_out(runner));
+        let listed = runners.iter().filter(|(id, runner)| !is_left_out(**id, runner));
         Offer {
             holdings: listed.map(|(id, runner)| held_attempt(*id, runner)).collect(),
             free_slots: slots.saturating_sub(runners.len()) as u16,

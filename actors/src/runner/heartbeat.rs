@@ -192,6 +192,12 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
     let leader = leader_id(&leadership.borrow_and_update());
     let Some(leader) = leader else { return HeartbeatOutcome::WaitAsUsual };
 
+    // A hung node lets its lease run out, so that its jobs and deliveries go to other nodes. If it still leads,
+    // no other peer was fit to take over.
+    if leader != context.options.facts.node && context.options.fitness.is_hung() {
+        return HeartbeatOutcome::WaitAsUsual;
+    }
+
     let Offer { holdings, free_slots } = runners.offer();
     let sent = Instant::now();
     // Without a lease this node cannot start attempts, so it offers no slots.

@@ -10,5 +10,6 @@ mod margin;
 mod reaper;
 mod resealing;
 mod schedules;
+mod stalls;
 mod status_board;
 mod status_words;

@@ -12,7 +12,7 @@ const LIMIT: RestartLimit = RestartLimit { max_restarts: 4, window: Duration::fr
 fn trouble_names_down_children_first_and_ends_with_the_window() {
     let board = StatusBoard::default();
     let now = Instant::now();
-    let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
+    let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", supervisor: None, backlog: None });
     for child in [&a, &b] {
         board.record_started(child, LIMIT);
     }

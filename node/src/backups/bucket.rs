@@ -17,6 +17,7 @@ use super::{names, rotation};
 
 const CHUNK_BYTES: usize = 256 * 1024;
 
+#[derive(Clone)]
 pub struct BackupBucket {
     pub bucket: Bucket,
     pub url: String,

@@ -28,6 +28,7 @@ pub fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
     is_chosen || state.edition() >= Edition::V0_4 || !state.backups.is_empty()
 }
 
+#[derive(Clone)]
 pub(crate) struct Keeper {
     records: BackupRecords,
     store: Store,

@@ -12,6 +12,7 @@ const RETRIES: Backoff = Backoff::new(Duration::from_secs(15), Duration::from_se
 /// that keeps jumping would rotate all older backups away.
 const MAX_PER_INTERVAL: usize = 3;
 
+#[derive(Clone)]
 pub struct Schedule {
     interval: Duration,
     /// The uptimes of the latest backups, oldest first.
@@ -46,6 +47,7 @@ impl Schedule {
 }
 
 /// The pauses after failures, none of them longer than the interval.
+#[derive(Clone)]
 pub(super) struct Retries {
     interval: Duration,
     failures: u32,

@@ -1,17 +1,35 @@
 //! `troupe node`: runs a node in this process.
 
 use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
 
+use actors::health::StatusBoard;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{Failure, join, rejoin};
 use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
-use crate::{headroom, log_queue, logging, open_files, telemetry};
+use crate::{headroom, log_queue, logging, open_files, telemetry, watchdog};
+
+/// How long a node that has failed may take to stop. What has made it fail may also hold up its stop.
+const STOP_AFTER_FAILURE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
 pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
+    let actors = OnceLock::new();
+    tokio::select! {
+        ended = Box::pin(start_and_supervise(path, ticket, &actors)) => ended,
+        never = watchdog::feed(&actors) => match never {},
+    }
+}
+
+async fn start_and_supervise(
+    path: Option<&Path>,
+    ticket: Option<&raft_store::JoinTicket>,
+    actors: &OnceLock<StatusBoard>,
+) -> Result<(), Failure> {
     // An error in the configuration must not wait for the reader of stderr either.
     log_queue::start()?;
 
@@ -31,6 +49,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
     let hangup = signal(SignalKind::hangup())?;
     if config.node.role == Role::Peer {
         let server = Box::pin(Server::start(&config)).await?;
+        actors.get_or_init(|| server.parts().1.board().clone());
         return Box::pin(supervise(server, &config, handle, [terminate, interrupt, hangup])).await;
     }
     let worker = tokio::select! {
@@ -38,6 +57,7 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
+    actors.get_or_init(|| worker.parts().1.board().clone());
     Box::pin(supervise(worker, &config, handle, [terminate, interrupt, hangup])).await
 }
 
@@ -73,6 +93,13 @@ async fn supervise(
     if let Some(Error::Removed { .. } | Error::WorkerRemoved) = failed {
         server.end_attempts().await;
     }
-    server.stop().await;
-    failed.map_or(Ok(()), |error| Err(error.into()))
+
+    let Some(error) = failed else {
+        server.stop().await;
+        return Ok(());
+    };
+    if tokio::time::timeout(STOP_AFTER_FAILURE_TIMEOUT, server.stop()).await.is_err() {
+        tracing::warn!("timed out stopping; ending the process anyway");
+    }
+    Err(error.into())
 }

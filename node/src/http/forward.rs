@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::fitness::Obstacle;
-use actors::health::ActorProblem;
-use api::operations::probes::{TAKES_NO_WORK, no_work_response};
+use actors::health::{ActorProblem, StatusBoard};
+use api::operations::probes::{TAKES_NO_WORK, UNSUPERVISED, no_work_response};
 use api::{Code, Problem};
 use domain::Release;
 use hyper_util::rt::TokioIo;
@@ -30,6 +30,8 @@ pub enum NotReady {
     NoPeer(#[source] io::Error),
     #[error("this worker is starting")]
     Starting,
+    #[error("{UNSUPERVISED}")]
+    Unsupervised,
     #[error("an actor of this node is failing: {0}")]
     Actor(ActorProblem),
     #[error("{TAKES_NO_WORK}: it has not registered; check its log and its Docker engine")]
@@ -42,6 +44,7 @@ pub enum NotReady {
 
 pub struct Forwarder {
     pub uplink: Arc<Uplink>,
+    pub actors: StatusBoard,
     pub readiness: Box<dyn Fn() -> Result<(), NotReady> + Send + Sync>,
 }
 
@@ -59,7 +62,8 @@ impl Forwarder {
         let path = start.split(|byte| b" ?".contains(byte)).nth(1).unwrap_or_default();
         let mut reader = start.as_slice().chain(reader);
         let decision = match path {
-            b"/healthz" => Ok(()),
+            b"/healthz" if self.actors.is_supervised() => Ok(()),
+            b"/healthz" => Err(NotReady::Unsupervised),
             b"/readyz" => (self.readiness)(),
             _ => match self.uplink.open(&Purpose::Http).await {
                 Err(error) => Err(NotReady::NoPeer(error)),

@@ -5,6 +5,7 @@ mod edition;
 mod error;
 mod process;
 mod proxy;
+mod services;
 pub(crate) mod slots;
 mod worker;
 mod worker_certificate;
@@ -20,7 +21,7 @@ use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
 use secrets::Vault;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::task::TaskTracker;
 use workers::{Hub, HubParts};
 
@@ -38,6 +39,7 @@ pub use error::Error;
 pub use process::RunningNode;
 use process::{FILE_CHECK_INTERVAL, Process};
 pub(crate) use process::{bind, certificate_files, lock_data_dir};
+pub(crate) use services::Services;
 pub use worker::Worker;
 
 /// Still refers to the running binary after an upgrade has replaced the file on disk.
@@ -55,6 +57,7 @@ pub struct Server {
     actors: actors::root::Handle,
     links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
     streams: TaskTracker,
+    _routes: Arc<egress::RoutePreference>,
     process: Process,
 }
 
@@ -117,11 +120,11 @@ impl Server {
         let strangers = port.join_connections()?;
         let signer = load_signer(config)?;
         let dialer = transport::Dialer::new(identity.clone());
-        let shutdown = process.shutdown.clone();
-        let tasks = process.tasks.clone();
+        let services = process.services.clone();
+        let shutdown = services.shutdown.clone();
         let streams = TaskTracker::new();
         let links = Arc::new(port.counters());
-        tasks.spawn(port.run(shutdown.child_token(), board.clone()));
+        services.add_listener("cluster port", port.run(shutdown.child_token(), board.clone()));
         let store = Box::pin(Store::open(Options {
             data_dir: config.node.data_dir.clone(),
             node,
@@ -157,17 +160,18 @@ impl Server {
         let mailer = mailer.filter(|_| !is_drill);
         let trace_destination = trace_destination.filter(|_| !is_drill);
         let followed = store.clone();
-        process.spawn(proxy::follow_edition(move || followed.state()));
+        let _routes = proxy::follow_edition(move || followed.state());
         if let Some(configured) = config.cluster.edition {
-            process.spawn(edition::warn_if_ignored(configured, store.clone()));
+            let store = store.clone();
+            services.add("edition", move || edition::warn_if_ignored(configured, store.clone()));
         }
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
-            process.spawn(renewal.repeat());
+            services.add("renewal", move || renewal.clone().repeat());
         }
         let actor_links = store.members_only(actor_links);
         let bulk_links = store.members_only(bulk_links);
-        process.reloads.push(watch_secret_keys(config, &vault, &store, &process));
+        process.reloads.extend(watch_secret_keys(config, &vault, &store, &process));
         let advertised = process.advertised_http_addr(config);
         let base_url = config.http.base_url(&advertised);
         let exporter = trace_destination
@@ -182,7 +186,9 @@ impl Server {
             notify: notify.clone(),
         };
         let access = ClusterAccess::Peer(access.into());
+        let shared_faults = obstacles::SharedFaults::default();
         let fitness = obstacles::of_peer(node, store.clone(), vault.clone());
+        let fitness = obstacles::add_proofs(fitness, board.clone(), shared_faults.clone());
         let context = wiring::NodeContext {
             node,
             boot,
@@ -191,12 +197,14 @@ impl Server {
             fitness,
             access,
             tasks: board.clone(),
+            services: services.clone(),
         };
-        let RunningActors { actors, storage, fitness, mirrors, sources, work, outputs, guard } =
+        let RunningActors { actors, storage, fitness, mirrors, sources, work, outputs } =
             Box::pin(wiring::start(config, context, program)).await?;
         let examined = LocalNode {
             node,
             tasks: board,
+            shared_faults,
             store: store.clone(),
             fitness,
             actors: actors.board().clone(),
@@ -205,8 +213,8 @@ impl Server {
             traces: exporter.as_ref().map(TraceExporter::status),
         };
         let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
-        process.spawn(guard);
-        process.spawn(health.clone().run());
+        let monitor = health.clone();
+        services.add("health", move || monitor.clone().run());
         let peer = wiring::local_peer(config, &storage, &notify)?;
         let api = Api {
             store: store.clone().into(),
@@ -254,31 +262,29 @@ impl Server {
             serve_http,
         });
         actors.answer_other_requests(other_requests(examined, Arc::downgrade(&hub)));
-        process.spawn(hub.run(worker_links));
-        process.spawn(Keeper::new(config, store.clone(), storage.clone(), backup_bucket, program).run());
+        supervise_hub(&services, hub, worker_links);
+        let keeper = Keeper::new(config, store.clone(), storage.clone(), backup_bucket, program);
+        services.add("backups", move || keeper.clone().run());
         if let Some(exporter) = exporter {
-            process.spawn(exporter.run(actors.gateway().clone()));
+            let exporter = Arc::new(exporter);
+            let gateway = actors.gateway().clone();
+            services.add("traces", move || Arc::clone(&exporter).run(gateway.clone()));
         }
-        match AdminSocket::bind(&config.node.data_dir) {
-            Ok(socket) => process.spawn(socket.serve(store.clone(), node, process.board.clone())),
-            Err(error) => {
-                tracing::warn!(%error, "cannot open admin.sock, so `troupe login --local` will fail")
-            }
-        }
+        serve_admin_socket(&process, store.clone());
         process.serve_http(config, http, Destination::Here(routes));
         tracing::info!(%node, %http_addr, "the node is running");
-        Ok(Self { http_addr, node, store, storage, request_hook, actors, links, streams, process })
+        Ok(Self { http_addr, node, store, storage, request_hook, actors, links, streams, _routes, process })
     }
 
     /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.
     /// Containers keep running.
     pub async fn stop(self) {
         self.store.hand_over().await;
-        self.process.shutdown.cancel();
+        self.process.services.shutdown.cancel();
         self.streams.close();
         self.streams.wait().await;
         self.actors.shutdown().await;
-        self.process.wait_for_tasks().await;
+        self.process.services.wait_for_listeners().await;
         self.store.shutdown().await;
     }
 }
@@ -329,6 +335,31 @@ pub(crate) fn check_files(config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
+fn supervise_hub(services: &Services, hub: Arc<Hub>, links: mpsc::Receiver<transport::Link>) {
+    // Each start of the hub takes over the queue of new links.
+    let links = Arc::new(tokio::sync::Mutex::new(links));
+    services.add("hub", move || {
+        let hub = Arc::clone(&hub);
+        let links = Arc::clone(&links);
+        async move { hub.run(&mut *links.lock().await).await }
+    });
+}
+
+fn serve_admin_socket(process: &Process, store: Store) {
+    let socket = match AdminSocket::bind(&process.data_dir) {
+        Ok(socket) => Arc::new(socket),
+        Err(error) => {
+            return tracing::warn!(%error, "cannot open admin.sock, so `troupe login --local` will fail");
+        }
+    };
+
+    let node = process.node;
+    let board = process.board.clone();
+    process
+        .services
+        .add("admin socket", move || Arc::clone(&socket).serve(store.clone(), node, board.clone()));
+}
+
 /// The hub is weak, because it holds the gateway that holds this handler.
 fn other_requests(node: LocalNode, hub: Weak<Hub>) -> Handler {
     Arc::new(move |request| {
@@ -366,29 +397,29 @@ fn load_vault(config: &Config) -> Result<Vault, Error> {
 }
 
 /// Watches the secrets key file, and keeps announcing this node's keys and shared settings to the cluster.
-/// Notifying the returned handle forces a reload.
-fn watch_secret_keys(config: &Config, vault: &Vault, store: &Store, process: &Process) -> Arc<Notify> {
-    let Process { tasks, shutdown, .. } = process;
-    let reload = Arc::new(Notify::new());
-    let file = config.secrets.key_file.clone();
-    if !file.as_os_str().is_empty() {
-        let vault = vault.clone();
-        let reload = Arc::clone(&reload);
-        let stop = shutdown.child_token();
-        let board = process.board.clone();
-        tasks.spawn(
-            async move { vault.watch_key_file(&file, FILE_CHECK_INTERVAL, &reload, &stop, &board).await },
-        );
-    }
-    let vault = vault.clone();
-    let store = store.clone();
-    let settings = Arc::new(config.shared_settings());
+/// Notifying the returned handle forces a reload. There is none without a key file.
+fn watch_secret_keys(
+    config: &Config,
+    vault: &Vault,
+    store: &Store,
+    process: &Process,
+) -> Option<Arc<Notify>> {
+    let announced = (vault.clone(), Arc::new(config.shared_settings()), store.clone(), process.board.clone());
     let node = process.node;
-    let board = process.board.clone();
-    let announce =
-        async move { actors::announce::keep_announced(&vault, settings, &store, node, &board).await };
-    tasks.spawn(shutdown.child_token().run_until_cancelled_owned(announce));
-    reload
+    process.services.add("announcer", move || {
+        let (vault, settings, store, board) = announced.clone();
+        async move { actors::announce::keep_announced(&vault, settings, &store, node, &board).await }
+    });
+
+    let file = &config.secrets.key_file;
+    if file.as_os_str().is_empty() {
+        return None;
+    }
+    let watched = (vault.clone(), file.clone(), process.board.clone());
+    Some(process.services.add_reloader("keys", move |reload, stop| {
+        let (vault, file, board) = watched.clone();
+        async move { vault.watch_key_file(&file, FILE_CHECK_INTERVAL, &reload, &stop, &board).await }
+    }))
 }
 
 fn voting_options(config: &Config) -> Voting {

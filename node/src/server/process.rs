@@ -14,14 +14,13 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use raft_store::disk::LocalDisk;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use transport::{Files, HttpsCertificate, Identity};
 
 use super::error::Error;
+use super::services::Services;
 use crate::config::{Config, OnStop, Role};
 use crate::http::{Destination, MetricsPage};
-use crate::telemetry;
+use crate::{proofs, telemetry};
 
 /// How long in-flight requests may take to finish when the node stops.
 pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -37,8 +36,7 @@ pub struct Process {
     pub(super) https: Option<HttpsCertificate>,
     /// Wakes the watchers of certificates and keys.
     pub(super) reloads: Vec<Arc<Notify>>,
-    pub(super) shutdown: CancellationToken,
-    pub(super) tasks: TaskTracker,
+    pub(super) services: Services,
     pub(super) board: TaskBoard,
     on_stop: OnStop,
     /// Locks the data directory until dropped.
@@ -61,15 +59,13 @@ impl Process {
         let addr = config.http.listen.clone();
         let http = bind(field, &addr).await?;
         let http_addr = http.local_addr().map_err(|source| Error::Bind { field, addr, source })?;
-        let shutdown = CancellationToken::new();
-        let tasks = TaskTracker::new();
-        let reload = Arc::new(Notify::new());
-        let watched = identity.clone();
-        let signal = Arc::clone(&reload);
-        let stop = shutdown.child_token();
+
+        let services = Services::start();
+        let mut reloads = vec![watch_identity(identity.clone(), &services, board.clone())];
+        reloads.extend(https.clone().map(|https| watch_https_certificate(https, &services, board.clone())));
         let results = board.clone();
-        tasks.spawn(async move { watched.watch(FILE_CHECK_INTERVAL, &signal, &stop, &results).await });
-        let reloads = vec![reload, watch_https_certificate(https.clone(), &tasks, &shutdown, board.clone())];
+        services.add("file proof", move || proofs::prove_files(results.clone()));
+
         let on_stop = config.runner.on_stop;
         Ok((
             Self {
@@ -80,8 +76,7 @@ impl Process {
                 identity,
                 https,
                 reloads,
-                shutdown,
-                tasks,
+                services,
                 board,
                 on_stop,
                 _lock: lock,
@@ -94,28 +89,20 @@ impl Process {
         if http.advertise.is_empty() { self.http_addr.to_string() } else { http.advertise.clone() }
     }
 
-    /// Runs a task until the node stops.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(self.shutdown.child_token().run_until_cancelled_owned(task));
-    }
-
     pub(super) fn serve_http(&self, config: &Config, listener: TcpListener, to: Destination) {
         let https = self.https.clone();
-        let stop = self.shutdown.clone();
-        self.tasks.spawn(crate::http::serve(
-            listener,
-            https,
-            config.http.clone(),
-            to,
-            stop,
-            SHUTDOWN_GRACE,
-            self.board.clone(),
-        ));
+        let stop = self.services.shutdown.clone();
+        let board = self.board.clone();
+        let serve = crate::http::serve(listener, https, config.http.clone(), to, stop, SHUTDOWN_GRACE, board);
+        self.services.add_listener("http port", serve);
     }
+}
 
-    pub(super) async fn wait_for_tasks(&self) {
-        self.tasks.close();
-        self.tasks.wait().await;
+/// Ends what a node has started if its start fails later.
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.services.shutdown.cancel();
+        self.services.root.stop();
     }
 }
 
@@ -144,30 +131,34 @@ pub trait RunningNode: Sized {
         config: &Config,
         handle: PrometheusHandle,
     ) -> impl Future<Output = Result<(), Error>> {
-        let (process, _) = self.parts();
+        let (process, actors) = self.parts();
+        let actors = actors.board().clone();
         let links = self.collector();
         let identity = process.identity.clone();
         let https = process.https.clone();
         let board = process.board.clone();
-        process.spawn(telemetry::run_upkeep(handle.clone()));
+        let upkept = handle.clone();
+        process.services.add("metrics upkeep", move || telemetry::run_upkeep(upkept.clone()));
 
         let render = Arc::new(move || {
             crate::task_host::record_metrics(&board);
+            actors.record_metrics();
             telemetry::record_links(&links(), identity.expiry());
             https.iter().for_each(crate::http::tls::record_expiry);
             telemetry::render(&handle)
         });
         let page = MetricsPage { render, body_timeout: config.http.body_timeout() };
         async move {
-            process.tasks.spawn(crate::http::serve(
+            let serve = crate::http::serve(
                 bind("metrics.listen", &config.metrics.listen).await?,
                 None,
                 MetricsPage::limits(&config.http),
                 Destination::Metrics(page),
-                process.shutdown.clone(),
+                process.services.shutdown.clone(),
                 SHUTDOWN_GRACE,
                 process.board.clone(),
-            ));
+            );
+            process.services.add_listener("metrics port", serve);
             Ok(())
         }
     }
@@ -175,7 +166,8 @@ pub trait RunningNode: Sized {
     /// Lets health name a log that cannot be written. Only a node that has its process to itself does so.
     fn watch_log(&self) {
         let (process, _) = self.parts();
-        process.spawn(crate::log_queue::watch(process.board.clone()));
+        let board = process.board.clone();
+        process.services.add("log watcher", move || crate::log_queue::watch(board.clone()));
     }
 
     /// Reloads the node's certificates, the CA's certificates and the keys for secrets. An invalid file is
@@ -244,20 +236,22 @@ pub(super) fn load_https_certificate(config: &Config) -> Result<Option<HttpsCert
     http.is_tls().then(|| HttpsCertificate::load(&http.cert, &http.key)).transpose().map_err(Error::Https)
 }
 
-/// Watches the HTTPS certificate's files for a renewal. Notifying the returned handle forces a reload.
-fn watch_https_certificate(
-    https: Option<HttpsCertificate>,
-    tasks: &TaskTracker,
-    shutdown: &CancellationToken,
-    board: TaskBoard,
-) -> Arc<Notify> {
-    let reload = Arc::new(Notify::new());
-    if let Some(https) = https {
-        let reload = Arc::clone(&reload);
-        let stop = shutdown.child_token();
-        tasks.spawn(async move { https.watch(FILE_CHECK_INTERVAL, &reload, &stop, &board).await });
-    }
-    reload
+/// Watches the files of the node's certificate for a renewal. Notifying the returned handle forces a reload.
+fn watch_identity(identity: Identity, services: &Services, board: TaskBoard) -> Arc<Notify> {
+    services.add_reloader("certificate", move |reload, stop| {
+        let identity = identity.clone();
+        let board = board.clone();
+        async move { identity.watch(FILE_CHECK_INTERVAL, &reload, &stop, &board).await }
+    })
+}
+
+/// Like [`watch_identity`], for the HTTPS certificate.
+fn watch_https_certificate(https: HttpsCertificate, services: &Services, board: TaskBoard) -> Arc<Notify> {
+    services.add_reloader("https certificate", move |reload, stop| {
+        let https = https.clone();
+        let board = board.clone();
+        async move { https.watch(FILE_CHECK_INTERVAL, &reload, &stop, &board).await }
+    })
 }
 
 pub(crate) async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {

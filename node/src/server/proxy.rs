@@ -6,10 +6,10 @@ use cluster_state::ClusterState;
 use domain::{NewDefault, Release};
 use egress::RoutePreference;
 
-/// Takes effect at once, and until the returned future is dropped. The process's network must not keep a store open.
+/// Takes effect until the returned value is dropped. The process's network must not keep a store open.
 pub(super) fn follow_edition(
     state: impl Fn() -> Arc<ClusterState> + Send + Sync + 'static,
-) -> impl Future<Output = ()> {
+) -> Arc<RoutePreference> {
     let preference: Arc<RoutePreference> = Arc::new(move || {
         let state = state();
         // A new cluster and a node that has not got the state yet know no edition.
@@ -17,8 +17,5 @@ pub(super) fn follow_edition(
         knows_edition && !state.cluster_has(NewDefault::ProxyFirst)
     });
     egress::network().prefer_direct_routes(&preference);
-    async move {
-        let _kept = preference;
-        std::future::pending().await
-    }
+    preference
 }

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use actors::fitness::{Fitness, Obstacle};
 use actors::health::StatusBoard;
+use api::health::obstacles::{self, SharedFaults};
 use containers::eviction::DiskSpace;
 use domain::NodeId;
 use raft_store::replica::Replica as _;
-use tokio::sync::Notify;
 use workers::{LinkStatus, Uplink};
 
 use super::error::Error;
@@ -17,6 +17,7 @@ use super::process::{Process, RunningNode, SHUTDOWN_GRACE, certificate_files};
 use super::worker_certificate::WorkerCertificate;
 use crate::config::{self, Config};
 use crate::http::{Destination, Forwarder, NotReady};
+use crate::proofs;
 use crate::wiring::{self, ClusterAccess, NodeContext, RunningActors};
 
 pub struct Worker {
@@ -25,6 +26,7 @@ pub struct Worker {
     pub uplink: Arc<Uplink>,
     actors: actors::root::Handle,
     work: attempt::ContainerWork,
+    _routes: Arc<egress::RoutePreference>,
     process: Process,
 }
 
@@ -38,7 +40,7 @@ impl Worker {
             return Err(Error::NotJoined);
         }
         let (mut process, http) = Process::open(config, crate::task_host::new_board()).await?;
-        let unless_started = process.shutdown.clone().drop_guard();
+        let services = process.services.clone();
         let node = process.identity.name().as_str().parse()?;
         let boot = process.boot;
         let uplink = Uplink::new(
@@ -49,9 +51,13 @@ impl Worker {
             &config.cluster.seeds,
         );
         clock::follow(uplink.clock());
-        process.spawn(Arc::clone(&uplink).run());
+        let supervised = Arc::clone(&uplink);
+        services.add("uplink", move || Arc::clone(&supervised).run());
+        let tasks = process.board.clone();
+        let data = process.data_dir.clone();
+        services.add("sync proof", move || proofs::prove_syncs(tasks.clone(), data.clone()));
         let followed = Arc::clone(&uplink);
-        process.spawn(super::proxy::follow_edition(move || followed.state()));
+        let _routes = super::proxy::follow_edition(move || followed.state());
         let started = Arc::new(OnceLock::new());
         let link = Arc::clone(&uplink);
         let parts = Arc::clone(&started);
@@ -59,7 +65,11 @@ impl Worker {
         process.serve_http(
             config,
             http,
-            Destination::Peer(Arc::new(Forwarder { uplink: Arc::clone(&uplink), readiness })),
+            Destination::Peer(Arc::new(Forwarder {
+                uplink: Arc::clone(&uplink),
+                actors: services.root.board().clone(),
+                readiness,
+            })),
         );
         let status = uplink
             .status()
@@ -84,26 +94,29 @@ impl Worker {
             boot,
             name,
             http_addr,
-            fitness: disk_fitness(&config),
+            fitness: obstacles::add_proofs(
+                disk_fitness(&config),
+                process.board.clone(),
+                SharedFaults::default(),
+            ),
             access,
             tasks: process.board.clone(),
+            services: services.clone(),
         };
-        let RunningActors { actors, fitness, guard, work, .. } =
+        let RunningActors { actors, fitness, work, .. } =
             Box::pin(wiring::start(&config, context, program)).await?;
         started.get_or_init(|| (fitness, actors.board().clone()));
-        process.spawn(guard);
-        let renew_now = Arc::new(Notify::new());
-        process.reloads.push(Arc::clone(&renew_now));
         let certificate = WorkerCertificate {
             uplink: Arc::clone(&uplink),
             identity: process.identity.clone(),
             files: certificate_files(&config),
             request: Self::request_file(&config),
         };
-        process.spawn(certificate.keep_current(renew_now, process.board.clone()));
-        unless_started.disarm();
+        let tasks = process.board.clone();
+        let renew = move |renew_now, _| certificate.clone().keep_current(renew_now, tasks.clone());
+        process.reloads.push(services.add_reloader("renewal", renew));
         tracing::info!(%node, http_addr = %process.http_addr, pool = config.node.pool, "the worker is running");
-        Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, process })
+        Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, _routes, process })
     }
 
     /// Holds the certificate request with which the worker has joined. The peers sign no other.
@@ -131,8 +144,8 @@ impl RunningNode for Worker {
         if tokio::time::timeout(SHUTDOWN_GRACE, self.work.remove_networks()).await.is_err() {
             tracing::warn!("timed out removing this worker's networks");
         }
-        self.process.shutdown.cancel();
-        self.process.wait_for_tasks().await;
+        self.process.services.shutdown.cancel();
+        self.process.services.wait_for_listeners().await;
     }
 }
 

@@ -7,6 +7,7 @@ mod metrics;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actors::checkup::{TraceFailure, TraceStatus};
@@ -75,7 +76,7 @@ impl TraceExporter {
     }
 
     /// Runs until the store stops or the future is dropped.
-    pub(crate) async fn run(self, gateway: Gateway) {
+    pub(crate) async fn run(self: Arc<Self>, gateway: Gateway) {
         tracing::info!(collector = self.destination.collector.address(), "exporting traces");
         tokio::select! {
             () = self.list_finished_runs() => {}

@@ -195,8 +195,11 @@ impl Journal {
 
     /// Forgets that the log may be incomplete. The next log sync writes this to the mark file. Returns the
     /// mark file, which the caller must sync afterwards.
-    pub(super) fn clear_doubt(&mut self) -> MarkFile {
+    pub(super) fn clear_doubt(&mut self) {
         self.mark.clear_doubt();
+    }
+
+    pub(super) fn mark(&self) -> MarkFile {
         self.mark.clone()
     }
 
@@ -593,7 +596,7 @@ impl Journal {
         self.failed.get_or_insert_with(|| error.to_string());
     }
 
-    fn check_writable(&self) -> io::Result<()> {
+    pub(super) fn check_writable(&self) -> io::Result<()> {
         match &self.failed {
             None => Ok(()),
             Some(why) => {

@@ -7,7 +7,7 @@
 //!
 //! Either finding is a *doubt*: the log may lack something that this node has acknowledged.
 //!
-//! The mark is overwritten after each log sync, but is not synced itself. After a power failure it may lag
+//! The mark is overwritten after each log sync, but is synced only every few seconds. After a power failure it may lag
 //! behind the log, but it is never ahead of an intact log.
 
 use std::fmt;

@@ -155,12 +155,23 @@ impl LogStore {
 
     /// Syncs the log, and records durably that it is complete.
     pub(crate) async fn clear_doubt(&self) -> io::Result<()> {
-        let mark = self.shared.lock().journal.clear_doubt();
+        self.shared.lock().journal.clear_doubt();
+        self.sync().await
+    }
+
+    /// Syncs the log and its mark. The mark is written again, so this reaches the disk even without new entries.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        let mark = self.shared.lock().journal.mark();
         let disk = Arc::clone(&self.shared.lock().disk);
 
         // An empty change still causes a sync of the log, which rewrites the mark.
         self.write_and_sync(|_| Ok(())).await?;
         blocking(&*disk, move || mark.sync()).await
+    }
+
+    /// Returns why the log takes no more writes, if a write or a sync has failed.
+    pub(crate) fn check_writable(&self) -> io::Result<()> {
+        self.shared.lock().journal.check_writable()
     }
 
     /// Returns the id of the last entry, even if that entry is not synced yet.

@@ -1,13 +1,16 @@
-//! Hands leadership over to another voter: before the leader stops, before it is removed, or on request.
+//! Hands leadership over to another voter: before the leader stops, before it is removed, when it cannot
+//! work, or on request.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use domain::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::rules::{LeaderView, successor};
+use super::rules::{LeaderView, MIN_FAULT_TOLERANT_VOTERS, successor};
 use super::{Members, MembersError};
 use crate::disk_space::Space;
 use crate::status::Leadership;
@@ -49,6 +52,37 @@ impl Members {
         Ok(NodeId(leader))
     }
 
+    /// Makes another voter lead, because this node cannot work. It stays the leader if all voters that it
+    /// reaches are among `unfit`.
+    pub(crate) async fn step_down(&self, unfit: &BTreeSet<NodeId>) -> Result<(), MembersError> {
+        let Some((mut observed, _)) = self.leader_view() else { return Ok(()) };
+        let reaches_voter = successor(&observed, &self.rules).is_some();
+        observed.removed.extend(unfit.iter().map(|node| node.0));
+
+        let handed_over = match successor(&observed, &self.rules) {
+            Some(target) => self.hand_over(Some(NodeId(target))).await.map(drop),
+            None if reaches_voter => return Err(refused("no other voter is fit to lead")),
+            None => Err(refused("no other voter can be reached")),
+        };
+
+        // A hand-over needs new links, and answers. Without them, the others may still hear this node's
+        // heartbeats, and would never elect a leader.
+        let can_others_elect = observed.voters().len() >= MIN_FAULT_TOLERANT_VOTERS;
+        if handed_over.is_err() && can_others_elect {
+            self.fall_silent().await;
+        }
+        handed_over
+    }
+
+    /// Sends neither heartbeats nor entries for the time of an election.
+    async fn fall_silent(&self) {
+        let mut leadership = self.leadership.clone();
+        self.is_muted.store(true, Ordering::Relaxed);
+        let _unmute = Unmute(self);
+
+        drop(tokio::time::timeout(self.hand_over_timeout(), leadership.wait_for(|now| !now.is_me)).await);
+    }
+
     /// Checks that `node` is a reachable voter.
     fn check_can_lead(&self, observed: &LeaderView, node: NodeId) -> Result<(), MembersError> {
         let peer = observed.peers.get(&node.0).ok_or(MembersError::NotFound { node })?;
@@ -66,7 +100,16 @@ impl Members {
 
     /// Returns a timeout that is long enough to cover the election after a failed hand-over.
     fn hand_over_timeout(&self) -> Duration {
-        self.timings.election * 4
+        self.timings.election * 8
+    }
+}
+
+/// Ends a leader's silence, also if the caller stops waiting.
+struct Unmute<'a>(&'a Members);
+
+impl Drop for Unmute<'_> {
+    fn drop(&mut self) {
+        self.0.is_muted.store(false, Ordering::Relaxed);
     }
 }
 

@@ -4,18 +4,20 @@
 //!
 //! A *voter* takes part in elections and commits. A *learner* only receives the log. The leader runs
 //! `manager`, which builds a view of the members here and lets `rules` decide on the next change. Every node
-//! runs `removal`, to learn that it must end, and `timekeeper`. The other files add methods to [`Members`]
-//! and to the store.
+//! runs `removal`, to learn that it must end, `timekeeper`, `links` and `elections`. The other files add
+//! methods to [`Members`] and to the store.
 
 pub(crate) mod address_book;
 mod agreement;
 mod copies;
+pub(crate) mod elections;
 pub(crate) mod failed_join;
 mod hand_over;
 pub(crate) mod join;
 pub(crate) mod join_token;
 pub(crate) mod joined;
 mod link_filter;
+mod links;
 mod manager;
 pub(crate) mod messages;
 mod removal;
@@ -28,6 +30,7 @@ mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -50,6 +53,8 @@ pub(crate) use join_token::hash;
 pub use join_token::{InvalidJoinTicket, JoinTicket};
 pub(crate) use joined::JoinedCluster;
 pub use joined::{forget_join, joined_cluster, mark_joined};
+pub use links::LinkFault;
+pub(crate) use links::{Links, run as test_links};
 pub(crate) use manager::run as manage;
 pub use messages::{Member, MembersError, Role};
 pub(crate) use messages::{MembersReply, MembersRequest};
@@ -82,6 +87,12 @@ pub(crate) struct Members {
     pub me: NodeAddress,
     /// When this node last heard from a leader.
     pub leader_contact: watch::Receiver<Instant>,
+    pub leader_links: elections::LeaderLinks,
+    pub links: Links,
+    /// How long the last proof of a sync took.
+    pub sync_time: Mutex<Duration>,
+    /// While this is set, this node sends neither heartbeats nor entries.
+    pub is_muted: Arc<AtomicBool>,
     /// Set once this node knows that it was removed.
     pub removed: watch::Sender<Option<RemovalNotice>>,
     pub observations: Mutex<TermObservations>,

@@ -99,7 +99,10 @@ impl Members {
     /// Whether this node has heard from neither a leader nor a majority of followers for a while.
     pub(super) fn is_cut_off(&self) -> bool {
         let limit = self.silent_after();
-        self.leader_contact.borrow().elapsed() >= limit && !self.has_quorum_ack(limit)
+        // A leader whose disk hangs cannot store its successor's term, so Raft still calls it the leader.
+        let has_led = self.leadership.borrow().is_me && self.metrics().last_quorum_acked.is_some();
+        let hears_other = !has_led && self.leader_contact.borrow().elapsed() < limit;
+        !hears_other && !self.has_quorum_ack(limit)
     }
 
     /// Whether this node has heard from a leader, or has led a quorum itself, within the last election

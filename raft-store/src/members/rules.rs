@@ -19,7 +19,7 @@ use crate::types::NodeAddress;
 pub const MAX_CAUGHT_UP_LAG: u64 = 1000;
 /// With this many voters or fewer, a dead voter is demoted only if a learner can replace it. Demoting alone
 /// gains nothing: two voters tolerate no more failures than three with one dead.
-const MIN_FAULT_TOLERANT_VOTERS: usize = 3;
+pub(super) const MIN_FAULT_TOLERANT_VOTERS: usize = 3;
 
 /// The voting limits from this node's configuration. The leader combines them with the other nodes' values in
 /// [`VotingRules::with_cluster_settings`].
@@ -57,7 +57,8 @@ impl VotingRules {
     /// `heartbeat`.
     pub fn new(voting: Voting, heartbeat: Duration) -> Self {
         let Voting { max_voters, dead_after } = voting;
-        let reachable_within = heartbeat * 5;
+        // The answer to a heartbeat can be two round trips old when the next one arrives.
+        let reachable_within = heartbeat * 7;
         let settle = heartbeat * 20;
         Self { max_voters, spared_voters: 0, dead_after, reachable_within, settle }
     }

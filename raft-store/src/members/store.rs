@@ -1,8 +1,11 @@
 //! The store's public methods for listing members, removing them and transferring leadership.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use domain::NodeId;
 
-use super::{Member, MembersError, MembersReply, MembersRequest, RemovalNotice, Role};
+use super::{LinkFault, Member, MembersError, MembersReply, MembersRequest, RemovalNotice, Role};
 use crate::store::Store;
 
 impl Store {
@@ -69,8 +72,20 @@ impl Store {
 
     /// Returns how long a node may go without contact before it counts as cut off.
     #[must_use]
-    pub fn silent_after(&self) -> std::time::Duration {
+    pub fn silent_after(&self) -> Duration {
         self.membership().silent_after()
+    }
+
+    /// Returns the faults of this node's links to other peers.
+    #[must_use]
+    pub fn link_faults(&self) -> Vec<(NodeId, LinkFault)> {
+        self.membership().link_faults()
+    }
+
+    /// Returns how long the last proof of a sync took.
+    #[must_use]
+    pub fn sync_time(&self) -> Duration {
+        *self.membership().sync_time.lock()
     }
 
     /// Whether this node leads and a majority follows it.
@@ -114,6 +129,14 @@ impl Store {
         if let Err(error) = self.membership().hand_over(None).await {
             tracing::info!(%error, "failed to hand over leadership before stopping");
         }
+    }
+
+    /// Gives up the leadership, because this node cannot work. No node in `unfit` is asked to take over.
+    ///
+    /// # Errors
+    /// Fails if no voter took over. The others may still elect a leader.
+    pub async fn step_down(&self, unfit: &BTreeSet<NodeId>) -> Result<(), MembersError> {
+        self.membership().step_down(unfit).await
     }
 
     /// Waits until this node learns that it was removed from its cluster. The process must then exit;

@@ -110,9 +110,11 @@ impl Members {
 }
 
 async fn read_clock(connection: &mut Connection, pick: fn(Clocks) -> Option<Timestamp>) -> Option<Reading> {
+    connection.connect().await.ok()?;
+
     let asked = Instant::now();
-    match timeout(MAX_READING_TIME, connection.call(&Request::Clocks, MAX_READING_TIME)).await {
-        Ok(Ok(Response::Clocks(clocks))) => Reading::from_answer(pick(clocks)?, asked),
+    match connection.call(&Request::Clocks, MAX_READING_TIME).await {
+        Ok(Response::Clocks(clocks)) => Reading::from_answer(pick(clocks)?, asked),
         _ => None,
     }
 }

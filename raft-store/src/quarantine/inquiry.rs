@@ -67,7 +67,6 @@ struct Inquiry<'a> {
 
 impl Inquiry<'_> {
     async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
-        let raft = &self.members.raft;
         let timings = self.members.timings;
 
         // This node may have cast a vote and lost the record. Wait until that election must have ended.
@@ -83,8 +82,6 @@ impl Inquiry<'_> {
 
         self.log.clear_doubt().await?;
         self.quarantine.end();
-        // `Store::open` has switched off this node's own candidacy for the time of the quarantine.
-        raft.runtime_config().elect(true);
         Ok(())
     }
 

@@ -1,20 +1,22 @@
 //! Starts a store: opens its files, starts Raft, and spawns its background tasks.
 
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use common::tasks::TaskBoard;
 use domain::NodeId;
+use futures::FutureExt;
+use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Config, Raft};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{Inner, Store};
+use super::{Inner, Store, proofs};
 use crate::clock::ClusterClock;
 use crate::connection::Connector;
 use crate::disk::{self, SharedDisk};
@@ -67,15 +69,15 @@ impl Store {
             view: view.clone(),
             addresses: AddressBook::default(),
             joined: stored.joined,
-            connect_timeout: timings.election,
+            connect_timeout: timings.link_timeout(),
             guest: false,
         };
         let clock = Arc::new(ClusterClock::new(options.clock));
         let quarantine = Quarantine::new(log.doubt());
         let network = Network::new(connector.clone(), quarantine.clone());
         let losses = network.losses();
-        let raft_config =
-            Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? };
+        let is_muted = network.mute_switch();
+        let raft_config = config(timings, options.compaction)?;
         let raft = Raft::new(me, Arc::new(raft_config), network, log.clone(), machine)
             .await
             .map_err(|error| OpenError::Raft { why: error.into() })?;
@@ -89,7 +91,13 @@ impl Store {
         }
 
         // Watch the disk, the length of the log, and Raft.
-        let tasks = TaskTracker::new();
+        let (failed_sender, failed) = watch::channel(None);
+        let background = Background {
+            tasks: TaskTracker::new(),
+            shutdown: shutdown.clone(),
+            failed: failed_sender.clone(),
+        };
+        let tasks = background.tasks.clone();
         let (space_sender, space) = watch::channel(Space::default());
         let watch_space = disk_space::watch(
             disk.clone(),
@@ -99,20 +107,16 @@ impl Store {
             space_sender,
             options.tasks.clone(),
         );
-        tasks.spawn(until_shutdown(shutdown.clone(), watch_space));
+        background.spawn(watch_space);
 
         let trigger_snapshots =
             snapshot_trigger::run(raft.clone(), view.clone(), options.compaction.snapshot_every);
-        tasks.spawn(until_shutdown(shutdown.clone(), trigger_snapshots));
+        background.spawn(trigger_snapshots);
 
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        let (failed_sender, failed) = watch::channel(None);
-        tasks.spawn(until_shutdown(
-            shutdown.clone(),
-            watch_raft(raft.clone(), me, leadership_sender, failed_sender),
-        ));
+        background.spawn(watch_raft(raft.clone(), me, leadership_sender, failed_sender.clone()));
 
-        // Look after the members, the cluster's time and a quarantine.
+        // Look after the members and their links, elections, the cluster's time and a quarantine.
         let address = NodeAddress { name: options.name.to_string(), cluster_addr: options.cluster_addr };
         let (leader_contact_sender, leader_contact) = watch::channel(Instant::now());
         let members = Arc::new(Members {
@@ -126,6 +130,10 @@ impl Store {
             rules: VotingRules::new(options.voting, timings.heartbeat),
             me: address.clone(),
             leader_contact,
+            leader_links: members::elections::LeaderLinks::default(),
+            links: members::Links::default(),
+            sync_time: Mutex::default(),
+            is_muted,
             removed: watch::Sender::new(None),
             observations: Mutex::default(),
             confirmed_callers: tokio::sync::Mutex::default(),
@@ -135,12 +143,15 @@ impl Store {
             processes: members::Processes::default(),
             has_new_address: tokio::sync::Notify::new(),
         });
-        tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
-        tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));
-        tasks.spawn(until_shutdown(shutdown.clone(), members::keep_time(Arc::clone(&members))));
+        background.spawn(members::manage(Arc::clone(&members)));
+        background.spawn(members::watch_for_removal(Arc::clone(&members)));
+        background.spawn(members::keep_time(Arc::clone(&members)));
+        background.spawn(members::elections::run(Arc::clone(&members), quarantine.clone()));
+        background.spawn(members::test_links(Arc::clone(&members)));
+        background.spawn(proofs::prove_syncs(Arc::clone(&members), log.clone(), failed_sender));
         if let Some(doubt) = log.doubt() {
             let inquiry = quarantine::run(quarantine.clone(), doubt, Arc::clone(&members), log);
-            tasks.spawn(until_shutdown(shutdown.clone(), inquiry));
+            background.spawn(inquiry);
         }
 
         // Serve the other nodes. While a cluster is being formed, the server reports what `bootstrap` has
@@ -171,7 +182,7 @@ impl Store {
             leader_contact: leader_contact_sender,
             quarantine: quarantine.clone(),
         };
-        tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
+        background.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
 
         // Take proposals and reads.
         let (proposals, pending) = Proposals::channel(timings.propose);
@@ -182,8 +193,9 @@ impl Store {
             leadership: leadership.clone(),
             space: space.clone(),
             forward_timeout: timings.propose,
+            hand_over_timeout: timings.election,
         };
-        tasks.spawn(proposer.run(pending, shutdown.clone()));
+        background.spawn(proposer.run(pending, shutdown.clone()));
 
         let reads = ReadQueue::default();
         let leader = CurrentLeader {
@@ -191,13 +203,14 @@ impl Store {
             connector: connector.clone(),
             leadership: leadership.clone(),
             timeout: members.silent_after(),
+            timings,
             connection: None,
         };
-        tasks.spawn(until_shutdown(shutdown.clone(), reads.clone().serve(leader)));
+        background.spawn(reads.clone().serve(leader));
 
         let hand_over =
             members::hand_over_on_low_disk(space.clone(), leadership.clone(), Arc::clone(&members));
-        tasks.spawn(until_shutdown(shutdown.clone(), hand_over));
+        background.spawn(hand_over);
 
         let inner = Inner {
             raft: raft.clone(),
@@ -232,7 +245,8 @@ impl Store {
             seeds: options.seeds,
             data_dir,
         });
-        store.inner.tasks.spawn(until_shutdown(store.inner.shutdown.clone(), form_cluster));
+        background.spawn(form_cluster);
+        background.spawn(proofs::prove_applying(store.downgrade()));
         Ok(store)
     }
 }
@@ -296,11 +310,27 @@ async fn open_blocking<T: Send + 'static>(
     opened.map_err(|source| OpenError::Storage { what, path, source })
 }
 
-async fn until_shutdown(shutdown: CancellationToken, work: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = shutdown.cancelled() => {}
-        () = work => {}
+/// Runs the store's tasks. They share its state, so none is restarted: a panic fails the whole store.
+struct Background {
+    tasks: TaskTracker,
+    shutdown: CancellationToken,
+    failed: watch::Sender<Option<String>>,
+}
+
+impl Background {
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let shutdown = self.shutdown.clone();
+        let failed = self.failed.clone();
+
+        self.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => {}
+                ended = AssertUnwindSafe(work).catch_unwind() => if ended.is_err() {
+                    failed.send_replace(Some("a task of the store has panicked".to_owned()));
+                },
+            }
+        });
     }
 }
 

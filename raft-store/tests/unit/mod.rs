@@ -5,6 +5,7 @@ mod changes;
 mod checkpoints;
 mod clock;
 mod disk_space;
+mod elections;
 mod encoding;
 mod failed_join;
 mod identity;

@@ -19,38 +19,32 @@ use raft_store::transport::{Channel, Transport};
 use raft_store::{NodeAddress, StateMachine};
 use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// The time limit of each call.
+/// The time limit that openraft suggests for each call.
 const INTERVAL: Duration = Duration::from_millis(150);
-/// Longer than two calls.
 const SLOW: Duration = Duration::from_millis(400);
-/// Longer than five calls.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// A transport whose other end grants every vote and accepts every heartbeat.
 #[derive(Debug, Default)]
 struct Far {
     opens_after: Duration,
-    /// The delay of the first response on the first link. That response is a refusal.
-    refuses_after: Option<Duration>,
+    /// The delay of each response on the first link.
+    answers_after: Duration,
     dials: AtomicUsize,
     links: Mutex<JoinSet<io::Result<()>>>,
 }
 
-async fn answer(mut link: DuplexStream, refuses_after: Option<Duration>) -> io::Result<()> {
+async fn answer(mut link: DuplexStream, delay: Duration) -> io::Result<()> {
     let _: Hello = wire::receive(&mut link).await?;
     wire::send(&mut link, &Welcome { refused: None, process: None.into() }).await?;
-    if let Some(delay) = refuses_after {
-        let _: Request = wire::receive(&mut link).await?;
-        sleep(delay).await;
-        wire::send(&mut link, &Response::Failed("late".to_owned())).await?;
-    }
     loop {
         let response = match wire::receive(&mut link).await? {
             Request::Vote(rpc) => Response::Vote(VoteResponse::new(rpc.vote, None, true)),
             _ => Response::Append(AppendAnswer::Success),
         };
+        sleep(delay).await;
         wire::send(&mut link, &response).await?;
     }
 }
@@ -61,7 +55,7 @@ impl Transport for Far {
         Box::pin(async move {
             sleep(self.opens_after).await;
             let (near, far) = tokio::io::duplex(1024);
-            let serve = answer(far, self.refuses_after.filter(|_| first));
+            let serve = answer(far, if first { self.answers_after } else { Duration::ZERO });
             self.links.lock().spawn(serve);
             Ok(Channel { stream: Box::new(near), peer: "far".to_owned(), remote: "far away".to_owned() })
         })
@@ -76,7 +70,7 @@ enum Call {
 
 /// Calls until a call succeeds. Returns how many calls failed and how many links were opened.
 ///
-/// It drops a call that takes too long. Like openraft, it makes a new client for each vote.
+/// Like openraft, it makes a new client for each vote.
 async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
     let dir = tempfile::tempdir()?;
     let far = Arc::new(far);
@@ -114,7 +108,7 @@ async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> 
                 }
             }
         };
-        if timeout(INTERVAL, once).await == Ok(true) {
+        if once.await {
             return Ok((failures, far.dials.load(Ordering::Relaxed)));
         }
     }
@@ -122,28 +116,19 @@ async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_link_opens_even_though_the_first_calls_time_out() -> io::Result<()> {
+async fn late_answer_counts() -> io::Result<()> {
     for call in [Call::Heartbeat, Call::Vote] {
-        let far = Far { opens_after: SLOW, ..Far::default() };
-        assert_eq!(failures_and_links(far, call).await?, (2, 1), "{call:?}");
+        let far = Far { opens_after: SLOW, answers_after: SLOW, ..Far::default() };
+        assert_eq!(failures_and_links(far, call).await?, (0, 1), "{call:?}");
     }
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_response_is_discarded_and_its_link_is_kept() -> io::Result<()> {
+async fn silent_link_is_replaced() -> io::Result<()> {
     for call in [Call::Heartbeat, Call::Vote] {
-        let far = Far { refuses_after: Some(SLOW), ..Far::default() };
-        assert_eq!(failures_and_links(far, call).await?, (2, 1), "{call:?}");
-    }
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
-async fn silent_link_is_replaced_after_the_connect_timeout() -> io::Result<()> {
-    for call in [Call::Heartbeat, Call::Vote] {
-        let far = Far { refuses_after: Some(Duration::from_secs(3600)), ..Far::default() };
-        assert_eq!(failures_and_links(far, call).await?, (5, 2), "{call:?}");
+        let far = Far { answers_after: Duration::from_secs(3600), ..Far::default() };
+        assert_eq!(failures_and_links(far, call).await?, (1, 2), "{call:?}");
     }
     Ok(())
 }

@@ -49,6 +49,8 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/backups/",
     "node/src/disk_fitness.rs",
     "raft-store/src/members/hand_over.rs",
+    // systemd restarts the node.
+    "node/src/watchdog.rs",
     // The module beside it records the result.
     "actors/src/forges/outbox/mod.rs",
     "crates/jobs/attempt/src/container_executor/prepared/warm_directory.rs",

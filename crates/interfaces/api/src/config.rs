@@ -39,8 +39,9 @@ pub struct Http {
     pub max_connections: usize,
     /// Maximum number of open connections from one address, 1 to 1000000.
     pub max_connections_per_address: usize,
-    /// Seconds for which a node without a leader still answers reads, 1 to 604800. During that time, the node
-    /// cannot learn of revoked tokens. Afterwards, it answers only health requests.
+    /// Seconds for which a node that cannot catch up with a leader still answers reads, 1 to 604800. During that
+    /// time, the node cannot learn of revoked tokens. Afterwards, it answers only health requests. A value below
+    /// 4 counts as 4.
     pub leaderless_reads_seconds: u64,
     /// Seconds after which a request makes the node ask the forge or identity provider about the person again,
     /// 1 to 3600. Once it refuses their token, a removed person keeps their access for at most this long.

@@ -56,8 +56,10 @@ pub(crate) fn actor_view(actor: Actor) -> ActorView {
     ActorView {
         name: actor.name.to_owned(),
         kind: actor.kind.to_owned(),
+        supervisor: actor.supervisor.map(str::to_owned),
         state,
         since: actor.since.0,
+        progress_at: actor.progress_at.map(|at| at.0),
         restarts: actor.restarts,
         waiting: actor.waiting,
         last_error: Some(last).filter(|last| !last.is_empty()),
@@ -68,6 +70,8 @@ pub(crate) fn runner_view(runner: RunnerStatus) -> ActorView {
     ActorView {
         name: format!("runner {}/{}", runner.attempt.job, runner.attempt.number),
         kind: "Runner".to_owned(),
+        supervisor: Some("runners".to_owned()),
+        progress_at: None,
         state: ActorState::Running,
         since: runner.since.0,
         restarts: 0,

@@ -96,7 +96,7 @@ impl Api {
     }
 
     /// Resolves when the caller's stream must end: the node stops, the caller's access changes, or the
-    /// node has had no leader for so long that it may have missed a revocation.
+    /// node has not caught up for so long that it may have missed a revocation.
     pub(crate) fn stream_interrupted(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let shutdown = self.shutdown.clone();
         let access_changed = self.access_changed(caller);
@@ -105,7 +105,7 @@ impl Api {
         async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = health.until_leaderless_for(leaderless_limit) => {}
+                () = health.until_stale_for(leaderless_limit) => {}
                 () = access_changed => {}
             }
         }
@@ -135,14 +135,14 @@ impl Api {
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
     }
 
-    /// Fails if this node has had no leader for so long that it may have missed a token revocation.
+    /// Fails if this node has not caught up with a leader for so long that it may have missed a token revocation.
     pub fn check_tokens_are_current(&self) -> Result<(), Problem> {
-        if !self.health.is_leaderless_for(self.http.leaderless_reads()) {
+        if !self.health.is_stale_for(self.http.leaderless_reads()) {
             return Ok(());
         }
         let why = format!(
-            "this node has had no leader for more than {} s (http.leaderless_reads_seconds), so it cannot tell \
-             whether the token is still valid; ask another node, or see `troupe health`",
+            "this node has not caught up with a leader for more than {} s (http.leaderless_reads_seconds), so it \
+             cannot tell whether the token is still valid; ask another node, or see `troupe health`",
             self.http.leaderless_reads_seconds
         );
         Err(Problem::new(Code::Unavailable, why))

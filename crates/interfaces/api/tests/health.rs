@@ -11,6 +11,7 @@ use domain::{
     BootId, Capacity, ClusterId, DeliveryId, Event, EventKind, KeyId, Labels, NodeId, Reply, RepoId,
     Resources, Sealed, Timestamp,
 };
+use raft_store::LinkFault;
 use state_machine::{Apply, Command, Entry, NodeRegistration, ReportStatus};
 
 const MINUTE: u64 = 60_000;
@@ -518,4 +519,68 @@ fn peers_with_different_cas_are_named() {
     let problem =
         "warning ca: the peers trust different CAs: cluster.ca on n1 and n3 differs from that on n2";
     assert_eq!(found(&facts), [problem]);
+}
+
+fn fail_proof(facts: &mut Facts, member: usize, name: &str, is_lasting: bool) {
+    let report = TaskReport {
+        name: name.to_owned(),
+        error: Some((facts.now, "no answer for 13 s".to_owned())),
+        failing_since: Some(Timestamp(facts.now.0 - 13_000)),
+        is_lasting,
+        ..TaskReport::default()
+    };
+    let tasks = &mut checkup(facts, member).tasks;
+    *tasks = [&tasks[..], &[report]].concat().into();
+}
+
+fn problems_of(facts: &Facts, check: &str) -> Vec<String> {
+    let findings = Assessment::from_facts(facts).findings.into_iter();
+    findings.filter(|(name, _)| *name == check).map(|(_, finding)| finding.problem).collect()
+}
+
+#[test]
+fn stalled_voter_is_named_by_its_first_proof_and_does_not_count() {
+    let mut facts = well(5);
+    fail_proof(&mut facts, 0, "engine_proof", true);
+    assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 2, "a voter needs no engine");
+
+    fail_proof(&mut facts, 1, "apply_proof", true);
+    fail_proof(&mut facts, 1, "sync_proof", true);
+    assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 1);
+
+    let problems = problems_of(&facts, "progress");
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert!(problems[0].starts_with("n2 cannot sync its disk"), "{problems:?}");
+    assert!(problems[1].starts_with("n1 cannot reach its container engine"), "{problems:?}");
+}
+
+#[test]
+fn voters_that_are_all_slow_still_count() {
+    let mut facts = well(3);
+    fail_proof(&mut facts, 0, "sync_proof", true);
+    fail_proof(&mut facts, 1, "sync_proof", false);
+    assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 0);
+
+    fail_proof(&mut facts, 2, "sync_proof", false);
+    let assessment = Assessment::from_facts(&facts);
+    assert_eq!(assessment.tolerated_failures, 1);
+    assert!(!assessment.is_well());
+}
+
+#[test]
+fn voter_with_faulty_links_counts_as_one_failure() {
+    let mut facts = well(5);
+    let broken = LinkFault::Broken("timed out".to_owned());
+    let slow = LinkFault::Slow { round_trip_millis: 610 };
+    checkup(&mut facts, 1).link_faults = vec![(NodeId(1), broken.clone())].into();
+    checkup(&mut facts, 2).link_faults = vec![(NodeId(1), broken)].into();
+    checkup(&mut facts, 3).link_faults = vec![(NodeId(1), slow.clone())].into();
+    checkup(&mut facts, 0).link_faults = vec![(NodeId(4), slow)].into();
+
+    assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 1);
+    let expected = [
+        "n1 takes no connections from n2 and n3: timed out",
+        "the round trip between n1 and n4 takes 610 ms, which is too long",
+    ];
+    assert_eq!(problems_of(&facts, "links"), expected);
 }

@@ -20,7 +20,7 @@ const COLUMNS: [&str; 12] = [
 pub enum Command {
     /// List nodes with their state and load.
     List,
-    /// List the actors of the node at --addr, with their state, restarts and waiting messages.
+    /// Show the actor tree of the node at --addr, with restarts, waiting messages and the last progress.
     Actors,
     /// Show a node with its pool, attributes, taints, disk space and devices.
     Show {
@@ -61,24 +61,31 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
 
 async fn list_actors(client: &Client, json: bool) -> Result<u8, Failure> {
     let actors = client.call(&ListActors {}).await?;
-    let columns = ["name", "type", "state", "age", "restarts", "waiting", "last error"];
-    ListFormat { noun: "actors", columns: &columns, row: &actor_row }.print(&actors, json)?;
+    if json {
+        output::print_json(&actors)?;
+        return Ok(0);
+    }
+
+    let columns = ["name", "type", "state", "age", "restarts", "waiting", "progress", "last error"];
+    let actors = actors.parse()?.items;
+    table::print(&columns, ActorView::tree(&actors).into_iter().map(actor_row))?;
     Ok(0)
 }
 
-fn actor_row(actor: ActorView) -> Vec<String> {
+fn actor_row((depth, actor): (usize, &ActorView)) -> Vec<String> {
     let state = match actor.state {
         ActorState::Running => "running",
         ActorState::Restarting => "restarting",
         ActorState::GivenUp => "given up",
     };
     vec![
-        actor.name,
-        actor.kind,
+        format!("{}{}", "  ".repeat(depth), actor.name),
+        actor.kind.clone(),
         state.to_owned(),
         times::age(Some(actor.since)),
         actor.restarts.to_string(),
         table::or_dash(actor.waiting.map(|count| count.to_string()).as_deref()),
+        times::age(actor.progress_at),
         table::or_dash(actor.last_error.as_deref()),
     ]
 }

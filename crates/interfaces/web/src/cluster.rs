@@ -51,9 +51,10 @@ fn member_table(members: &[MemberView]) -> Markup {
 
 fn actor_table(visit: &Visit, actors: &[ActorView]) -> Markup {
     let rows = html! {
-        @for actor in actors {
+        @for (depth, actor) in ActorView::tree(actors) {
             tr {
-                td { (actor.name) } td { (actor.kind) }
+                td { @if depth > 0 { span.muted aria-hidden="true" { ("\u{2003}".repeat(2 * depth - 1)) "└ " } } (actor.name) }
+                td { (actor.kind) }
                 td {
                     @match actor.state {
                         ActorState::Running => (Status::Succeeded.pill_with("Running")),
@@ -63,13 +64,15 @@ fn actor_table(visit: &Visit, actors: &[ActorView]) -> Markup {
                 }
                 td { (visit.time(actor.since)) } td { (actor.restarts) }
                 td { @if let Some(waiting) = actor.waiting { (waiting) } }
+                td { @if let Some(at) = actor.progress_at { (visit.time(at)) } }
                 td { (actor.last_error.as_deref().unwrap_or_default()) }
             }
         }
     };
     let queries = visit.queries();
     let here = queries.member_name(visit.api.storage.parts().node).map_or("this node", |name| name.as_str());
-    let columns = ["Name", "Kind", "State", "Since", "Restarts", "Messages waiting", "Last error"];
+    let columns =
+        ["Name", "Kind", "State", "Since", "Restarts", "Messages waiting", "Last progress", "Last error"];
     let running = actors.iter().filter(|actor| matches!(actor.state, ActorState::Running)).count();
     html! {
         details.card.folded #actors open[running < actors.len()] {

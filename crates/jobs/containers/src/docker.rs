@@ -196,6 +196,10 @@ impl ContainerEngine for DockerEngine {
         async move { self.engine()?.remove_networks_from(from).await }.boxed()
     }
 
+    fn ping(&self) -> BoxFuture<'_, Result<(), Error>> {
+        async move { self.engine()?.ping().await }.boxed()
+    }
+
     fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
         async move {
             self.check_installation().await?;

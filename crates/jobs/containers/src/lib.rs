@@ -242,6 +242,10 @@ pub trait ContainerEngine: Send + Sync + 'static {
     fn network_guard(&self) -> Option<&network_guard::NetworkGuard> {
         None
     }
+    /// Checks that the engine answers.
+    fn ping(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Starts the network guard, unless it is serving already or is off.
     fn ensure_network_guard(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))

@@ -199,6 +199,8 @@ capabilities! {
         MailInEveryEdition,
         /// A repository stores the options that have no field of their own.
         OptionTable,
+        /// Peers test their links with large messages, and nodes report the faults of links and their overdue proofs.
+        Proofs,
     }
 }
 

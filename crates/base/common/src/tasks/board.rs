@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::Task;
+use super::proof::Proof;
+use super::{ProofState, Task};
 use crate::text::{one_line, shorten};
 
 /// Keeps the statuses of all tasks within one message between nodes.
@@ -71,6 +72,8 @@ struct TaskRecord {
     streaks: BTreeMap<String, Streak>,
     /// When each watched try began. Its future owns the time, so a cancelled try ends too.
     open_tries: Vec<Weak<Duration>>,
+    /// Set for a proof of progress that this node owes.
+    proof: Option<Proof>,
 }
 
 /// The failures of one subject since its last success.
@@ -111,12 +114,12 @@ impl TaskBoard {
     /// [`Self::record_for`] for a caller without a `Result`.
     pub fn record_success(&self, task: Task, subject: &str) {
         let now = self.now();
-        let ended = {
-            let mut records = self.records.lock();
-            let record = records.entry(task).or_default();
-            record.last_success = Some(now);
-            record.streaks.remove(subject)
-        };
+        self.records.lock().entry(task).or_default().last_success = Some(now);
+        self.end_streak(task, subject);
+    }
+
+    fn end_streak(&self, task: Task, subject: &str) {
+        let ended = self.records.lock().get_mut(&task).and_then(|record| record.streaks.remove(subject));
         if let Some((host, streak)) = self.host.as_ref().zip(ended) {
             host.log(task, subject, TaskEvent::Recovery { was_lasting: streak.is_lasting(task) });
         }
@@ -145,6 +148,59 @@ impl TaskBoard {
             let _open = began;
             work.await
         }
+    }
+
+    /// Runs one try of a proof of progress, and records its result. The proof ages while the try hangs.
+    pub async fn prove<E: Display>(&self, task: Task, work: impl Future<Output = Result<(), E>>) {
+        let began = self.now();
+        self.records.lock().entry(task).or_default().proof.get_or_insert(Proof::new(began));
+
+        match work.await {
+            Ok(()) => self.record_proof(task, self.now().saturating_sub(began)),
+            Err(error) => self.record_failure(task, "", &error.to_string()),
+        }
+    }
+
+    /// Records that a try of a proof has succeeded, and that it began `age` ago.
+    pub fn record_proof(&self, task: Task, age: Duration) {
+        let now = self.now();
+        let began = now.saturating_sub(age);
+        let is_timely = {
+            let mut records = self.records.lock();
+            let record = records.entry(task).or_default();
+            record.last_success = record.last_success.max(Some(began));
+            record.proof.get_or_insert(Proof::new(began)).renew(began, now)
+        };
+
+        if is_timely {
+            self.end_streak(task, "");
+        } else {
+            self.record_failure(task, "", &format!("the last try took {:.1} s", age.as_secs_f64()));
+        }
+    }
+
+    /// Counts a proof as due from now on, for a node that could not have renewed it so far.
+    pub fn excuse_proof(&self, task: Task) {
+        let now = self.now();
+        let mut records = self.records.lock();
+        let record = records.entry(task).or_default();
+        record.proof = Some(Proof::new(now));
+        record.streaks.clear();
+    }
+
+    /// Returns the state of each proof that this node owes, in the order of [`Task::ALL`].
+    #[must_use]
+    pub fn proofs(&self) -> Vec<(Task, ProofState)> {
+        let now = self.now();
+        let records = self.records.lock();
+        records.iter().filter_map(|(task, record)| Some((*task, record.proof?.state(now)))).collect()
+    }
+
+    /// Returns the time since a task last succeeded. If it never has, the time since the node started.
+    #[must_use]
+    pub fn success_age(&self, task: Task) -> Duration {
+        let last_success = self.records.lock().get(&task).and_then(|record| record.last_success);
+        self.now().saturating_sub(last_success.unwrap_or_default())
     }
 
     /// Forgets the failures of subjects that are gone. `exists` must not use the board.
@@ -203,7 +259,32 @@ impl TaskRecord {
         is_news.then_some(TaskEvent::Failure { error, tries: streak.tries, is_lasting })
     }
 
+    fn proof_status(&self, task: Task, proof: Proof, now: Duration) -> TaskStatus {
+        let state = proof.state(now);
+        let age = proof.age(now);
+        let is_lasting = state >= ProofState::Overdue;
+        let outage = (state != ProofState::Fresh).then_some(TaskOutage { age, is_lasting, others: 0 });
+
+        // A try that hangs leaves no error.
+        let error = if outage.is_some() && self.streaks.is_empty() {
+            Some((now, format!("no answer for {} s", age.as_secs())))
+        } else {
+            self.last_error.clone()
+        };
+
+        TaskStatus {
+            task,
+            success_age: self.last_success.map(|at| now.saturating_sub(at)),
+            error: error.map(|(at, text)| (now.saturating_sub(at), text)),
+            outage,
+        }
+    }
+
     fn status(&mut self, task: Task, now: Duration) -> TaskStatus {
+        if let Some(proof) = self.proof {
+            return self.proof_status(task, proof, now);
+        }
+
         self.expire(task, now);
         let age = |at| now.saturating_sub(at);
         let limit = task.rules().longest_try;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::PROOF_LIMIT;
+
 /// When the check `tasks` and the node's log name a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Visibility {
@@ -10,6 +12,8 @@ pub enum Visibility {
     WhenLasting,
     /// The log names it at once. Health leaves it to another check, which knows more.
     OwnCheck,
+    /// For a proof of progress. The log names a lasting failure, and health has the check `progress`.
+    Proof,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +50,11 @@ const fn task(name: &'static str, action: &'static str, advice: &'static str) ->
 /// A task that only sends commands or requests to other nodes, and repeats them within seconds while it must.
 const fn cluster_task(name: &'static str, action: &'static str) -> TaskRules {
     task(name, action, CHECK_CLUSTER).quiet().expiry_minutes(2)
+}
+
+/// A task that a node repeats only to prove that a path of its real work makes progress.
+const fn proof(name: &'static str, action: &'static str, advice: &'static str) -> TaskRules {
+    TaskRules { patience: PROOF_LIMIT, visibility: Visibility::Proof, ..task(name, action, advice) }
 }
 
 impl TaskRules {
@@ -107,6 +116,25 @@ macro_rules! tasks {
 }
 
 tasks! {
+    // A failed proof can make those after it fail too, so health names only the first.
+    FileProof => proof(
+        "file_proof",
+        "open files",
+        "raise the limit of open files on that node, and look for a client that leaks connections",
+    ),
+    SyncProof => proof("sync_proof", "sync its disk", "check the disk of node.data_dir on that node"),
+    EngineProof => proof("engine_proof", "reach its container engine", "check Docker on that node, or restart it"),
+    ChangeProof => proof(
+        "change_proof",
+        "make changes",
+        "check the links between the cluster ports of the leader and the other peers, also for large packets",
+    ),
+    ApplyProof => proof(
+        "apply_proof",
+        "keep up with the log",
+        "wait if the node has just started; otherwise check its disk, its load and its link from the leader",
+    ),
+
     CopySurvey => task("copy_survey", "survey the copies of blobs", CHECK_COPIES).slow().quiet(),
     BlobRepair => task("blob_repair", "replace a damaged or missing copy", CHECK_COPIES).expiry_minutes(60),
     BlobReads => task("blob_reads", "read a log, artifact or cache", CHECK_COPIES).expiry_minutes(60),

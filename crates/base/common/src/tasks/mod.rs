@@ -2,8 +2,10 @@
 
 mod board;
 mod kinds;
+mod proof;
 #[cfg(test)]
 mod tests;
 
 pub use board::{MAX_ERROR_CHARS, TaskBoard, TaskEvent, TaskHost, TaskOutage, TaskStatus};
 pub use kinds::{Task, TaskRules, Visibility};
+pub use proof::{PROOF_INTERVAL, PROOF_LIMIT, ProofState, SLOWEST_PROOF};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::board::MAX_SUBJECTS;
-use super::{MAX_ERROR_CHARS, Task, TaskBoard, TaskEvent, TaskHost, TaskOutage};
+use super::{MAX_ERROR_CHARS, ProofState, Task, TaskBoard, TaskEvent, TaskHost, TaskOutage};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SUCCESS: Result<(), &str> = Ok(());
@@ -144,4 +144,53 @@ fn hung_try_is_a_lasting_failure_until_it_ends() {
     assert_eq!(outage(&board), Some(TaskOutage { age: MINUTE, is_lasting: true, others: 0 }));
     drop(hung);
     assert_eq!(outage(&board), None);
+}
+
+fn proof_state(board: &TaskBoard) -> ProofState {
+    board.proofs()[0].1
+}
+
+#[test]
+fn proof_ages_without_a_try_and_is_renewed_by_the_next() {
+    let (board, host) = board();
+    board.record_proof(Task::SyncProof, Duration::ZERO);
+
+    let expected =
+        [(6, ProofState::Fresh), (7, ProofState::Late), (12, ProofState::Overdue), (30, ProofState::Hung)];
+    for (seconds, state) in expected {
+        *host.time.lock() = Duration::from_secs(seconds);
+        assert_eq!(proof_state(&board), state, "after {seconds} s");
+    }
+    assert_eq!(board.statuses()[0].error.as_ref().unwrap().1, "no answer for 30 s");
+    assert!(outage(&board).unwrap().is_lasting);
+
+    board.record_proof(Task::SyncProof, Duration::ZERO);
+    assert_eq!(outage(&board), None);
+}
+
+#[test]
+fn slow_tries_make_a_proof_overdue_but_never_hung() {
+    let (board, host) = board();
+    board.record_proof(Task::SyncProof, Duration::ZERO);
+
+    let slow = Duration::from_secs(6);
+    for _ in 0..10 {
+        *host.time.lock() += slow;
+        board.record_proof(Task::SyncProof, slow);
+    }
+
+    assert_eq!(proof_state(&board), ProofState::Overdue);
+    assert_eq!(board.statuses()[0].error.as_ref().unwrap().1, "the last try took 6.0 s");
+}
+
+#[test]
+fn excused_proof_is_fresh_but_has_not_succeeded() {
+    let (board, host) = board();
+    board.record_proof(Task::ApplyProof, Duration::ZERO);
+    host.pass_minutes(1);
+
+    board.excuse_proof(Task::ApplyProof);
+
+    assert_eq!(proof_state(&board), ProofState::Fresh);
+    assert_eq!(board.success_age(Task::ApplyProof), MINUTE);
 }

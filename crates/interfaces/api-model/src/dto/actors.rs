@@ -10,16 +10,40 @@ pub struct ActorView {
     pub name: String,
     /// Type of the actor, such as `Scheduler`; `Task` for a loop that an actor supervises.
     pub kind: String,
+    /// Name of the actor that supervises this one; null if the root of the node does.
+    #[serde(default)]
+    pub supervisor: Option<String>,
     /// Current state of the actor.
     pub state: ActorState,
     /// Time when the actor started or stopped.
     pub since: u64,
+    /// Time when the actor last made progress; null for supervisors and runners, and in its first second.
+    #[serde(default)]
+    pub progress_at: Option<u64>,
     /// Number of restarts since the node started.
     pub restarts: u64,
     /// Number of messages in the actor's mailbox; null for tasks and for actors that do not count them.
     pub waiting: Option<usize>,
     /// Why the actor last stopped; null if it never did.
     pub last_error: Option<String>,
+}
+
+impl ActorView {
+    /// Orders actors as a tree, in which each follows its supervisor. Returns each with its depth, from 0.
+    #[must_use]
+    pub fn tree<'a>(actors: &'a [Self]) -> Vec<(usize, &'a Self)> {
+        let find = |name: &String| actors.iter().find(|actor| actor.name == *name);
+        let path_to = |actor: &'a Self| {
+            let ancestors = std::iter::successors(Some(actor), |actor| find(actor.supervisor.as_ref()?));
+            let mut path = Vec::from_iter(ancestors.take(actors.len()).map(|actor| actor.name.as_str()));
+            path.reverse();
+            path
+        };
+
+        let mut paths = Vec::from_iter(actors.iter().map(|actor| (path_to(actor), actor)));
+        paths.sort_by(|(a, _), (b, _)| a.cmp(b));
+        paths.into_iter().map(|(path, actor)| (path.len() - 1, actor)).collect()
+    }
 }
 
 /// State of an actor.

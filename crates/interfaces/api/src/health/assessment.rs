@@ -5,6 +5,7 @@ use std::sync::Arc;
 use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
 use cluster_state::ClusterState;
+use common::tasks::Task;
 use domain::{LogIndex, NodeId, Timestamp};
 
 /// Maximum number of names that a finding's text lists. The rest become "and N more".
@@ -40,7 +41,7 @@ pub struct MemberFacts {
 }
 
 impl MemberFacts {
-    fn stores_entries(&self) -> bool {
+    pub(super) fn stores_entries(&self) -> bool {
         let is_sound = |it: &Checkup| it.quarantine.is_none() && !it.obstacles.contains(&Obstacle::DiskFull);
         self.answers && self.checkup.as_ref().is_none_or(is_sound)
     }
@@ -57,9 +58,19 @@ impl Facts {
 
     /// Returns how many more voters can fail before the cluster loses its quorum.
     fn tolerated_failures(&self) -> usize {
+        let shared = self.shared_faults();
+        // A voter needs no container engine.
+        let is_stalled = |member: &MemberFacts| {
+            member.overdue_proofs().any(|proof| proof != Task::EngineProof && !shared.contains(&proof))
+        };
+        let works =
+            |member: &&MemberFacts| member.stores_entries() && !self.is_behind(member) && !is_stalled(member);
+
         let voters = || self.members.iter().filter(|member| member.votes);
-        let working = voters().filter(|member| member.stores_entries() && !self.is_behind(member)).count();
-        if self.has_leader { working.saturating_sub(voters().count() / 2 + 1) } else { 0 }
+        let mut working = voters().filter(works).map(|member| member.id).collect();
+        self.keep_well_linked(&mut working);
+
+        if self.has_leader { working.len().saturating_sub(voters().count() / 2 + 1) } else { 0 }
     }
 }
 

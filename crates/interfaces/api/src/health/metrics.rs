@@ -17,7 +17,7 @@ pub fn describe() {
     describe_gauge!(PROBLEMS_METRIC, "Warnings and critical findings of `troupe health`, by check");
     describe_gauge!(
         FIT_METRIC,
-        "0 if this node takes no work because of its disk, its keys, its firewall or its driver"
+        "0 if this node takes no work because of its disk, its keys, its firewall, its driver or an overdue proof"
     );
     describe_gauge!(BACKUP_METRIC, "When the latest backup was taken, in seconds since 1970; 0 without one");
 }

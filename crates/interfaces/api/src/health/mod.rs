@@ -10,11 +10,13 @@ mod clock_checks;
 mod identity_checks;
 mod image_checks;
 mod keep_checks;
+mod leadership;
 mod metrics;
 mod monitor;
 mod node_checks;
 pub mod obstacles;
 mod pool_checks;
+mod progress_checks;
 mod task_checks;
 mod trace_checks;
 pub(crate) mod work_checks;
@@ -34,10 +36,12 @@ type Check = fn(&Facts) -> Vec<Finding>;
 const NOT_IN_A_DRILL: [&str; 5] = ["pools", "deliveries", "statuses", "statements", "connections"];
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 34] = [
+const CHECKS: [(&str, Check); 36] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
+    ("progress", progress_checks::progress),
+    ("links", progress_checks::links),
     ("disk", node_checks::disk),
     ("keys", node_checks::keys),
     ("firewall", node_checks::firewall),

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use actors::checkup::{CaStatus, Checkup, TaskReport, TraceStatus, WorkerTroubles};
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
-use common::tasks::TaskBoard;
+use common::tasks::{PROOF_INTERVAL, Task, TaskBoard};
 use domain::{Capability, LogIndex, NodeId, Timestamp};
 use futures::future::join_all;
 use raft_store::{Leadership, Member, Role, Store};
@@ -16,7 +16,8 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::assessment::{Assessment, Facts, MemberFacts};
-use super::metrics;
+use super::obstacles::SharedFaults;
+use super::{leadership, metrics};
 
 /// Minimum delay between two rounds of health checks. In a large cluster, `INTERVAL_PER_MEMBER` lengthens the
 /// delay, so that a node sends at most about ten checkup requests per second.
@@ -25,7 +26,7 @@ const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 const CHECKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node counts as lagging if it lacks a log entry that another node applied this long ago.
 const MAX_LAG: Duration = Duration::from_secs(10);
-/// Minimum delay between leadership handovers due to a missing key. The next leader may lack a key too.
+/// Minimum delay between two tries to give up the leadership. The next leader may be no better.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The services of this node that report its status in a checkup.
@@ -35,6 +36,7 @@ pub struct LocalNode {
     pub store: Store,
     pub fitness: Fitness,
     pub tasks: TaskBoard,
+    pub shared_faults: SharedFaults,
     pub actors: actors::health::StatusBoard,
     pub identity: transport::Identity,
     pub https: Option<transport::HttpsCertificate>,
@@ -49,9 +51,12 @@ impl LocalNode {
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
         // Peers of an earlier release cannot read the tasks.
         let has_tasks = self.store.state().release.has(Capability::TaskReports);
+        let has_proofs = self.store.state().release.has(Capability::Proofs);
         Checkup {
             workers,
             tasks: if has_tasks { TaskReport::list(&self.tasks, clock::now()) } else { Vec::new() }.into(),
+            link_faults: if has_proofs { self.store.link_faults() } else { Vec::new() }.into(),
+            sync_millis: if has_proofs { self.store.sync_time().as_millis() as u64 } else { 0 }.into(),
             ca: Some(CaStatus::from_identity(&self.identity)).into(),
             refused_copies: self.store.refused_copies().into(),
             clock_error_millis: self.store.clock().error_millis().into(),
@@ -137,28 +142,35 @@ pub struct Monitor {
     /// Locked during a round of checks, so that concurrent requests share the result of a single round.
     history: Arc<Mutex<History>>,
     last: watch::Sender<Option<Arc<Report>>>,
-    /// When this node last knew a leader. Initially the time when the node started.
-    leader_seen_at: watch::Sender<Instant>,
 }
 
 impl Monitor {
     pub fn new(own: LocalNode, gateway: Gateway, storage: ClusterStorage) -> Self {
-        let last = watch::Sender::new(None);
-        let leader_seen_at = watch::Sender::new(Instant::now());
-        Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
+        Self { own, gateway, storage, history: Arc::default(), last: watch::Sender::new(None) }
     }
 
-    /// Returns whether this node has been without a leader for at least `time`.
-    pub fn is_leaderless_for(&self, time: Duration) -> bool {
-        self.leader_seen_at.borrow().elapsed() >= time && !self.has_leader()
+    /// Returns whether this node has not caught up with a leader for at least `time`.
+    pub fn is_stale_for(&self, time: Duration) -> bool {
+        self.time_until_stale(time).is_zero()
     }
 
-    /// Resolves once [`Self::is_leaderless_for`] is true.
-    pub async fn until_leaderless_for(&self, time: Duration) {
-        while !self.is_leaderless_for(time) {
-            let left = time.saturating_sub(self.leader_seen_at.borrow().elapsed());
-            tokio::time::sleep(left.max(ROUND_INTERVAL)).await;
+    /// Resolves once [`Self::is_stale_for`] is true.
+    pub async fn until_stale_for(&self, time: Duration) {
+        while !self.is_stale_for(time) {
+            tokio::time::sleep(self.time_until_stale(time)).await;
         }
+    }
+
+    fn time_until_stale(&self, time: Duration) -> Duration {
+        // An idle node catches up only once in each interval.
+        time.max(PROOF_INTERVAL * 2).saturating_sub(self.own.tasks.success_age(Task::ApplyProof))
+    }
+
+    /// Returns why a load balancer should prefer the other peers.
+    pub fn obstacle_to_readiness(&self) -> Option<Obstacle> {
+        let obstacles = self.obstacles();
+        let shared = self.own.shared_faults.borrow();
+        obstacles.into_iter().find(|obstacle| obstacle.proof().is_none_or(|proof| !shared.contains(&proof)))
     }
 
     /// Returns the problems that currently prevent this node from taking work.
@@ -175,6 +187,7 @@ impl Monitor {
         }
         let started_at = Instant::now();
         let facts = self.gather_facts(&mut history).await;
+        self.own.shared_faults.send_replace(facts.shared_faults());
         let report = Arc::new(Report { assessment: Assessment::from_facts(&facts), facts, started_at });
         metrics::record(&report.assessment, self.obstacles().is_empty());
         metrics::record_backup(super::last_backup_at(&report.facts));
@@ -225,30 +238,36 @@ impl Monitor {
         conditions.collect()
     }
 
-    /// Keeps the assessment up to date and logs its changes, until the future is dropped.
+    /// Keeps the assessment up to date, logs its changes, and makes an unfit leader step down. Never returns.
     pub async fn run(self) {
         let mut log = ProblemLog::default();
         let mut handed_over = None::<Instant>;
         loop {
             let report = self.fresh_report().await;
             log.update(&report.assessment);
-            if report.facts.has_leader {
-                self.leader_seen_at.send_replace(Instant::now());
-            }
-            // Hand over leadership if a key is missing: the leader needs it for commit statuses and
-            // notifications.
-            let lacks_key =
-                self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
-            if lacks_key
-                && self.own.store.is_leader()
-                && handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL)
+
+            if handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL)
+                && self.step_down_if_unfit(&report.facts).await
             {
                 handed_over = Some(Instant::now());
-                self.own.store.hand_over().await;
             }
+
             tokio::time::sleep(ROUND_INTERVAL.max(INTERVAL_PER_MEMBER * report.facts.members.len() as u32))
                 .await;
         }
+    }
+
+    /// Returns whether this node has tried to give up its leadership.
+    async fn step_down_if_unfit(&self, facts: &Facts) -> bool {
+        let is_leader = self.own.store.leadership().borrow().is_me;
+        let reason = leadership::reason_to_step_down(&self.obstacles(), self.own.actors.stalled_again());
+        let Some(why) = reason.filter(|_| is_leader) else { return false };
+
+        match self.own.store.step_down(&leadership::unfit_to_lead(facts)).await {
+            Ok(()) => tracing::warn!(why, "this node has given up its leadership"),
+            Err(error) => tracing::warn!(why, %error, "this node should not lead"),
+        }
+        true
     }
 
     fn last(&self) -> Option<Arc<Report>> {

@@ -1,10 +1,12 @@
-//! Detects what prevents this node from taking work: a full disk, a missing key, or a firewall failure.
+//! Detects what prevents this node from taking work: a full disk, a missing key, a firewall failure, or an overdue
+//! proof of progress.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
-use common::tasks::{Task, TaskBoard};
+use common::tasks::{ProofState, Task, TaskBoard};
 use containers::ContainerEngine;
 use domain::NodeId;
 use raft_store::{Space, Store};
@@ -23,27 +25,56 @@ pub fn of_peer(node: NodeId, store: Store, vault: Vault) -> Fitness {
     })
 }
 
-/// Adds the firewall to a node's `other` obstacles. Also returns the task that keeps its rules in place.
-pub fn watch(
-    other: Fitness,
-    executor: Option<Arc<dyn ContainerEngine>>,
+/// The proofs with which all peers are late. The monitor sets them. A worker has none.
+pub type SharedFaults = watch::Sender<BTreeSet<Task>>;
+
+/// Adds the overdue proofs to a node's `other` obstacles.
+pub fn add_proofs(other: Fitness, tasks: TaskBoard, shared: SharedFaults) -> Fitness {
+    other.with_check(move || {
+        let shared = shared.borrow();
+        let obstacle = |(proof, state): (Task, ProofState)| {
+            // No job can start without the engine, but those that run need none.
+            let is_engine = proof == Task::EngineProof;
+            let counts = state >= ProofState::Overdue && (is_engine || !shared.contains(&proof));
+            let is_hung = state == ProofState::Hung && !is_engine;
+            counts.then(|| Obstacle::Stalled { proof: proof.rules().name.to_owned(), is_hung })
+        };
+        Vec::from_iter(tasks.proofs().into_iter().filter_map(obstacle))
+    })
+}
+
+/// Keeps the firewall rules of jobs in place. Clones share its status.
+#[derive(Clone)]
+pub struct FirewallKeeper {
+    executor: Arc<dyn ContainerEngine>,
     tasks: TaskBoard,
-) -> (Fitness, impl Future<Output = ()> + Send + use<>) {
-    let (sender, firewall) = watch::channel(None);
-    let fitness = other.with_check(move || firewall.borrow().clone());
-    let guard = async move {
-        let Some(executor) = executor else { return };
+    obstacle: watch::Sender<Option<Obstacle>>,
+}
+
+impl FirewallKeeper {
+    pub fn new(executor: Arc<dyn ContainerEngine>, tasks: TaskBoard) -> Self {
+        Self { executor, tasks, obstacle: watch::Sender::default() }
+    }
+
+    /// Adds the firewall to a node's `other` obstacles.
+    pub fn add_to(&self, other: Fitness) -> Fitness {
+        let obstacle = self.obstacle.subscribe();
+        other.with_check(move || obstacle.borrow().clone())
+    }
+
+    pub async fn run(self) {
+        let Self { executor, tasks, obstacle } = self;
         loop {
             let ensured = tasks.watch(Task::Firewall, executor.ensure_firewall()).await;
             tasks.record(Task::Firewall, &ensured);
             match ensured {
                 Ok(()) => {
-                    sender.send_replace(None);
+                    obstacle.send_replace(None);
                     // This is no obstacle, because only restricted jobs need the guard.
                     tasks.record_for(Task::Firewall, "network guard", &executor.ensure_network_guard().await);
                 }
                 Err(containers::Error::Machine { why, .. }) => {
-                    drop(sender.send_replace(Some(Obstacle::Firewall(why.to_string()))));
+                    drop(obstacle.send_replace(Some(Obstacle::Firewall(why.to_string()))));
                 }
                 // Keep the last status: an unresponsive Docker engine does not mean that the firewall is
                 // broken.
@@ -51,6 +82,5 @@ pub fn watch(
             }
             tokio::time::sleep(FIREWALL_INTERVAL).await;
         }
-    };
-    (fitness, guard)
+    }
 }

@@ -37,11 +37,11 @@ fn needs_finding(report: &TaskReport) -> bool {
         && match Task::from_name(&report.name).map(|task| task.rules().visibility) {
             Some(Visibility::AtOnce) => true,
             Some(Visibility::WhenLasting) | None => report.is_lasting,
-            Some(Visibility::OwnCheck) => false,
+            Some(Visibility::OwnCheck | Visibility::Proof) => false,
         }
 }
 
-fn finding(facts: &Facts, reports: &[(&str, &TaskReport)]) -> Option<Finding> {
+pub(super) fn finding(facts: &Facts, reports: &[(&str, &TaskReport)]) -> Option<Finding> {
     let (_, worst) = reports.iter().min_by_key(|(_, report)| (!report.is_lasting, report.failing_since))?;
     let rules = Task::from_name(&worst.name).map(Task::rules);
     let nodes = Vec::from_iter(reports.iter().map(|(node, _)| *node));

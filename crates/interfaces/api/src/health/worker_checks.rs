@@ -22,6 +22,10 @@ pub(super) fn workers(facts: &Facts) -> Vec<Finding> {
     for (id, obstacle) in
         facts.members.iter().flat_map(|peer| &peer.checkup).flat_map(|checkup| &checkup.workers.obstacles)
     {
+        // The check `progress` names it, with its cause.
+        if obstacle.proof().is_some() {
+            continue;
+        }
         let effect = if obstacle.makes_unfit() { "no jobs" } else { "cleaning up fails" };
         unfit
             .entry((effect, obstacle.to_string(), obstacle.advice()))

@@ -16,6 +16,8 @@ pub use api_model::operations::probes::{Health, Ready};
 pub const TAKES_NO_WORK: &str = "this node takes no work";
 /// Marks that answer for `troupe init` and `troupe join`, because all refusals of `/readyz` have the same code.
 pub const NO_WORK_HEADER: &str = "troupe-no-work";
+/// The answer of a node that only a restart can help.
+pub const UNSUPERVISED: &str = "the root supervisor of this node makes no progress";
 
 #[must_use]
 pub fn no_work_response(detail: String) -> Response {
@@ -40,7 +42,10 @@ impl AnswerTo<Ready> for Readiness {
 
 endpoint!(Health => health, without_token);
 
-async fn health(_: &Api, _: &mut Request) -> Result<RawResponse, Problem> {
+async fn health(api: &Api, _: &mut Request) -> Result<RawResponse, Problem> {
+    if !api.actors.is_supervised() {
+        return Err(Problem::new(Code::Unavailable, UNSUPERVISED));
+    }
     Ok(RawResponse(response::with_content_type(Response::new("ok\n".into()), PLAIN_TEXT)))
 }
 
@@ -54,10 +59,11 @@ async fn ready(api: &Api, _: &mut Request) -> Result<Readiness, Problem> {
         return Err(Problem::new(Code::Unavailable, "this node does not know a leader"));
     }
     api.check_supported_release()?;
+    api.check_tokens_are_current()?;
     if let Some(trouble) = api.actors.worst_problem() {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
     }
-    if let Some(obstacle) = api.health.obstacles().first() {
+    if let Some(obstacle) = api.health.obstacle_to_readiness() {
         return Ok(Readiness::NoWork { detail: format!("{TAKES_NO_WORK}: {obstacle}") });
     }
     Ok(Readiness::Ready)

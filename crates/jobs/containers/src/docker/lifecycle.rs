@@ -204,6 +204,10 @@ impl Engine {
         Ok(summaries.into_iter().filter_map(parse_container).collect())
     }
 
+    pub(super) async fn ping(&self) -> Result<(), Error> {
+        self.docker.ping().await.map(drop).map_err(|error| request_error("answer a ping", &error))
+    }
+
     /// Sends TERM, and KILL after the grace period.
     pub(super) async fn stop(&self, id: &str, grace: Duration) -> Result<(), Error> {
         // The engine takes whole seconds: round up, so that the grace period is never shortened.

@@ -27,7 +27,7 @@ const MAX_LINKS: usize = 256;
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Hub {
-    pub(super) async fn accept_links(self: &Arc<Self>, mut incoming: mpsc::Receiver<Link>) {
+    pub(super) async fn accept_links(self: &Arc<Self>, incoming: &mut mpsc::Receiver<Link>) {
         let mut links = JoinSet::new();
         let mut tick = tokio::time::interval(RECHECK_INTERVAL);
         // Also counts links that have not said their purpose, and those of removed workers.

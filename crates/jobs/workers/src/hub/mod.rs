@@ -107,7 +107,7 @@ impl Hub {
     }
 
     /// Serves workers until the future is dropped.
-    pub async fn run(self: Arc<Self>, incoming: mpsc::Receiver<Link>) {
+    pub async fn run(self: Arc<Self>, incoming: &mut mpsc::Receiver<Link>) {
         tokio::join!(self.accept_links(incoming), self.pass_heartbeats_on(), self.wake_sessions());
     }
 

@@ -121,6 +121,7 @@ impl Hub {
             Obstacle::Firewall(why) => Obstacle::Firewall(line(why)),
             Obstacle::Driver(why) => Obstacle::Driver(line(why)),
             Obstacle::Leftovers(folders) => Obstacle::Leftovers(line(folders)),
+            Obstacle::Stalled { proof, is_hung } => Obstacle::Stalled { proof: line(proof), is_hung },
             other => other,
         };
         *worker.obstacles.lock() = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();

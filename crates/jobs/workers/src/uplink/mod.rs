@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use actors::fitness::Fitness;
+use actors::fitness::{Fitness, Obstacle};
 use attempt::work::Work;
 use cluster_state::ClusterState;
 use common::Backoff;
@@ -77,6 +77,8 @@ pub struct Uplink {
     /// None until a peer has said.
     peer_ca: watch::Sender<Option<PeerCa>>,
     local: OnceLock<LocalServices>,
+    /// The obstacles in the last heartbeat.
+    obstacles: watch::Sender<Vec<Obstacle>>,
     state: Mutex<Arc<ClusterState>>,
     applied: watch::Sender<LogIndex>,
     leadership: watch::Sender<Leadership>,
@@ -118,6 +120,7 @@ impl Uplink {
             seeds: seeds.to_vec(),
             peer_ca: watch::Sender::default(),
             local: OnceLock::new(),
+            obstacles: watch::Sender::default(),
             state: Mutex::default(),
             applied: watch::Sender::default(),
             leadership: watch::Sender::default(),

@@ -39,6 +39,10 @@ impl Uplink {
         };
         let obstacles =
             self.local.get().map(|local| local.fitness.report(self.state().release)).unwrap_or_default();
+        if *self.obstacles.borrow() != obstacles {
+            self.obstacles.send_replace(obstacles.clone());
+        }
+
         self.unanswered_since.lock().get_or_insert_with(Instant::now);
         let heartbeat = WorkerHeartbeat { boot, holdings, slots };
         let answer = self.call(requests::Heartbeat { heartbeat, obstacles }).await;

@@ -51,6 +51,7 @@ impl Uplink {
         let has_task_reports = release.has(Capability::TaskReports);
         let mut task_reports = tokio::time::interval(TASK_REPORT_INTERVAL);
         task_reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut obstacles = self.obstacles.subscribe();
         let mut reloads = self.identity.reloads();
         reloads.mark_changed();
         let (reader, mut writer) = tokio::io::split(control.stream);
@@ -64,6 +65,11 @@ impl Uplink {
                 let message = tokio::select! {
                     Some(answer) = answers.recv() => answer,
                     Ok(()) = reloads.changed() => ToPeer::Ca(CaStatus::from_identity(&self.identity)),
+                    // The reports of the tasks explain an overdue proof.
+                    Ok(()) = obstacles.changed() => {
+                        task_reports.reset_immediately();
+                        continue;
+                    }
                     _ = task_reports.tick(), if has_task_reports => {
                         let Some(local) = self.local.get() else { continue };
                         ToPeer::Tasks(TaskReport::list(&local.tasks, clock::now()))
