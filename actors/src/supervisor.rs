@@ -117,8 +117,8 @@ pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<String> {
     text.or_else(|| panic.downcast_ref::<String>().cloned())
 }
 
-/// Restarts its children when they end. When a child fails too often, the supervisor stops all its children
-/// and fails. So does every supervisor above it, up to the root, because restarts have already been tried.
+/// Restarts its children when they end. When a child fails too often, the supervisor fails, which kills all
+/// its children. So does every supervisor above it, up to the root, because restarts have already been tried.
 #[derive(Debug)]
 pub struct Supervisor {
     policy: Policy,
@@ -168,7 +168,7 @@ struct Slot {
     /// The times of the recent restarts, oldest first.
     restarts: VecDeque<Instant>,
     detector: StallDetector,
-    /// Why the supervisor has killed the running child, if it has.
+    /// Why the supervisor is ending the running child, if it is.
     stall: Option<String>,
 }
 
@@ -188,12 +188,16 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Kills a child that has stalled. Its end then leads to a restart like any other. An actor whose handler
-    /// blocks its thread does not end, so it never runs beside its successor.
+    /// Stops a child that has stalled, and kills it at the next check. Its end leads to a restart like any other.
+    /// An actor whose handler blocks its thread does not end, so it never runs beside its successor.
     fn check_progress(&self, slot: &mut Slot) -> Result<(), ActorProcessingErr> {
         let Some(running) = &slot.running else { return Ok(()) };
         let child = slot.child.info.name;
         let board = &self.policy.board;
+
+        if slot.stall.is_some() {
+            running.kill();
+        }
 
         let verdict = slot.detector.check(slot.child.sample());
         let stalls = slot.detector.stalls();
@@ -204,7 +208,7 @@ impl Supervisor {
             return Err(self.give_up(child, Failure::Stalled { child, restarts: stalls - 1 }));
         }
         slot.stall = Some(format!("it made no progress for {} s", time.as_secs()));
-        running.kill();
+        running.stop(None);
         Ok(())
     }
 
@@ -357,7 +361,7 @@ impl Actor for Supervisor {
         }
     }
 
-    /// Stops the children in reverse order of their start, and waits for each that still makes progress.
+    /// Stops the children in reverse order of their start, and waits for each. Kills one that takes too long.
     async fn post_stop(
         &self,
         myself: ActorRef<Message>,
@@ -367,8 +371,8 @@ impl Actor for Supervisor {
             if let Some(cell) = slot.running.take() {
                 // Unlink first, so that the end of the child is not reported as a failure.
                 cell.unlink(myself.get_cell());
-                let has_stalled = slot.detector.stalls() > 0;
-                if has_stalled || cell.stop_and_wait(None, Some(STOP_TIMEOUT)).await.is_err() {
+                let limit = if slot.detector.stalls() > 0 { CHECK_INTERVAL } else { STOP_TIMEOUT };
+                if cell.stop_and_wait(None, Some(limit)).await.is_err() {
                     cell.kill();
                 }
             }

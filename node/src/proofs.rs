@@ -9,7 +9,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::tasks::{PROOF_INTERVAL, Task, TaskBoard};
+use common::tasks::{PROOF_INTERVAL, SLOWEST_PROOF, Task, TaskBoard};
 use containers::ContainerEngine;
 use storage::traced::blocking;
 use tokio::time::Instant;
@@ -29,7 +29,14 @@ pub(crate) async fn prove_files(tasks: TaskBoard) {
 }
 
 pub(crate) async fn prove_engine(tasks: TaskBoard, engine: Arc<dyn ContainerEngine>) {
-    repeat(&tasks, Task::EngineProof, || engine.ping()).await;
+    // A ping on a dead connection must not hold up the next one.
+    let ping = || async {
+        match tokio::time::timeout(SLOWEST_PROOF, engine.ping()).await {
+            Ok(answered) => answered.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("it has not answered a ping within {} s", SLOWEST_PROOF.as_secs())),
+        }
+    };
+    repeat(&tasks, Task::EngineProof, ping).await;
 }
 
 pub(crate) async fn prove_syncs(tasks: TaskBoard, data: PathBuf) {

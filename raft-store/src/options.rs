@@ -33,6 +33,12 @@ impl Timings {
         self.election * 3
     }
 
+    /// Returns how long a leader waits for its successor. That covers the election after a failed hand-over.
+    #[must_use]
+    pub fn hand_over_timeout(self) -> Duration {
+        self.election * 8
+    }
+
     /// Returns the longest round trip over which a leader keeps its lease often enough to take writes.
     pub(crate) fn longest_round_trip(self) -> Duration {
         self.election * 2 / 3

@@ -45,6 +45,9 @@ pub use worker::Worker;
 /// Still refers to the running binary after an upgrade has replaced the file on disk.
 pub(crate) const OWN_PROGRAM: &str = "/proc/self/exe";
 
+/// More than the pause between two rounds of health checks, which grows with the members.
+const HEALTH_PAUSE: Duration = Duration::from_secs(60);
+
 /// A running peer.
 pub struct Server {
     /// The address that the API listens on.
@@ -214,7 +217,8 @@ impl Server {
         };
         let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
         let monitor = health.clone();
-        services.add("health", move || monitor.clone().run());
+        let longest_wait = HEALTH_PAUSE + raft_timings(config).hand_over_timeout();
+        services.root.add(services.child("health", move || monitor.clone().run()).with_timer(longest_wait));
         let peer = wiring::local_peer(config, &storage, &notify)?;
         let api = Api {
             store: store.clone().into(),

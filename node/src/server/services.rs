@@ -30,15 +30,23 @@ impl Services {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.root.add(self.child(name, run));
+    }
+
+    /// Returns the child that [`Self::add`] would add.
+    pub(super) fn child<F>(&self, name: &'static str, run: impl Fn() -> F + Send + Sync + 'static) -> Child
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let shutdown = self.shutdown.clone();
-        self.root.add(Child::task(name, move |stop| {
+        Child::task(name, move |stop| {
             let work = shutdown.clone().run_until_cancelled_owned(run());
             Box::pin(async move {
                 stop.run_until_cancelled(work).await;
                 stop.cancelled().await;
                 Ok(())
             })
-        }));
+        })
     }
 
     /// Like [`Self::add`], for a task that also acts on SIGHUP. Returns the handle that wakes it.

@@ -71,11 +71,13 @@ impl Worker {
                 readiness,
             })),
         );
-        let status = uplink
-            .status()
-            .wait_for(|status| !matches!(status, LinkStatus::Unlinked(_)))
-            .await
-            .map_or(LinkStatus::Removed, |status| status.clone());
+        let mut statuses = uplink.status();
+        let status = tokio::select! {
+            why = services.root.failed() => return Err(Error::ActorsFailed { why }),
+            status = statuses.wait_for(|status| !matches!(status, LinkStatus::Unlinked(_))) => {
+                status.map_or(LinkStatus::Removed, |status| status.clone())
+            }
+        };
         let LinkStatus::Linked(welcome) = status else { return Err(dismissal(&status)) };
         let mut config = config.with_welcome(&welcome)?;
         super::slots::choose_for_worker(&mut config, &uplink.state())?;

@@ -193,8 +193,7 @@ impl Journal {
         self.mark.doubt()
     }
 
-    /// Forgets that the log may be incomplete. The next log sync writes this to the mark file. Returns the
-    /// mark file, which the caller must sync afterwards.
+    /// Forgets that the log may be incomplete. The next log sync writes this to the mark file.
     pub(super) fn clear_doubt(&mut self) {
         self.mark.clear_doubt();
     }

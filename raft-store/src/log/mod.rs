@@ -156,16 +156,18 @@ impl LogStore {
     /// Syncs the log, and records durably that it is complete.
     pub(crate) async fn clear_doubt(&self) -> io::Result<()> {
         self.shared.lock().journal.clear_doubt();
-        self.sync().await
+        self.sync().await?;
+        self.sync_mark().await
     }
 
-    /// Syncs the log and its mark. The mark is written again, so this reaches the disk even without new entries.
+    /// Syncs the log, and then writes its mark again.
     pub(crate) async fn sync(&self) -> io::Result<()> {
+        self.write_and_sync(|_| Ok(())).await
+    }
+
+    pub(crate) async fn sync_mark(&self) -> io::Result<()> {
         let mark = self.shared.lock().journal.mark();
         let disk = Arc::clone(&self.shared.lock().disk);
-
-        // An empty change still causes a sync of the log, which rewrites the mark.
-        self.write_and_sync(|_| Ok(())).await?;
         blocking(&*disk, move || mark.sync()).await
     }
 

@@ -125,31 +125,30 @@ struct Timer {
 pub(crate) async fn run(members: Arc<Members>, quarantine: Quarantine) {
     let heartbeat = members.timings.heartbeat;
     let mut timer = Timer::new(members);
-    let mut is_first_try = true;
-    let mut has_overslept = false;
+    let mut has_stood = false;
+    let mut must_listen_first = false;
 
     loop {
         let look = timer.look();
-        let mut left = timer.time_left(look);
-        if look.is_sole_voter && is_first_try {
-            left = Duration::ZERO;
-        }
+        let left = if look.is_sole_voter && !has_stood { Duration::ZERO } else { timer.time_left(look) };
 
-        let may_stand = !look.is_leader && !quarantine.is_on();
-        // After this process has stood still, the leader's heartbeat may be waiting in a socket.
-        if may_stand && left.is_zero() && !has_overslept {
+        let may_stand = !look.is_leader && !quarantine.is_on() && !must_listen_first;
+        if may_stand && left.is_zero() {
             if timer.members.raft.trigger().elect(true).await.is_err() {
                 return;
             }
-            timer.wait = Wait { follows_candidacy: true, ..Wait::new(Instant::now()) };
-            is_first_try = false;
+            timer.wait_after_candidacy();
+            has_stood = true;
             continue;
         }
 
         let wake_at = Instant::now() + if left.is_zero() { heartbeat } else { left.min(heartbeat) };
         tokio::time::sleep_until(wake_at).await;
-        // A node that is always late must get its turn too.
-        has_overslept = !has_overslept && wake_at.elapsed() > heartbeat;
+
+        // If this process has stood still, the leader's heartbeat may be waiting in a socket. So the node listens
+        // for one more round, but not for two in a row: a node that is always late must get its turn too.
+        let has_overslept = wake_at.elapsed() > heartbeat;
+        must_listen_first = has_overslept && !must_listen_first;
     }
 }
 
@@ -190,6 +189,14 @@ impl Timer {
 
         self.last_look = look;
         look
+    }
+
+    fn wait_after_candidacy(&mut self) {
+        // The next leader's machine may be just as busy as that of a leader who is silent, but still connected.
+        if self.members.leader_links.is_any_open() {
+            self.usual_silence.record(self.wait.length);
+        }
+        self.wait = Wait { follows_candidacy: true, ..Wait::new(Instant::now()) };
     }
 
     fn time_left(&self, look: Look) -> Duration {

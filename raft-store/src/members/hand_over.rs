@@ -38,11 +38,11 @@ impl Members {
         // Another voter than the target may win the election.
         let other_leads =
             leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != observed.me));
-        let leader = match tokio::time::timeout(self.hand_over_timeout(), other_leads).await {
+        let leader = match tokio::time::timeout(self.timings.hand_over_timeout(), other_leads).await {
             Ok(Ok(now)) => now.leader.as_ref().map_or(target, |(id, _)| *id),
             Ok(Err(closed)) => return Err(refused(closed)),
             Err(_) => {
-                let timeout = common::duration::format(self.hand_over_timeout().as_millis() as u64);
+                let timeout = common::duration::format(self.timings.hand_over_timeout().as_millis() as u64);
                 return Err(refused(format!("nobody took over within {timeout}; an election follows")));
             }
         };
@@ -56,22 +56,17 @@ impl Members {
     /// reaches are among `unfit`.
     pub(crate) async fn step_down(&self, unfit: &BTreeSet<NodeId>) -> Result<(), MembersError> {
         let Some((mut observed, _)) = self.leader_view() else { return Ok(()) };
-        let reaches_voter = successor(&observed, &self.rules).is_some();
         observed.removed.extend(unfit.iter().map(|node| node.0));
+        let target =
+            successor(&observed, &self.rules).ok_or_else(|| refused("no other voter is fit to lead"))?;
 
-        let handed_over = match successor(&observed, &self.rules) {
-            Some(target) => self.hand_over(Some(NodeId(target))).await.map(drop),
-            None if reaches_voter => return Err(refused("no other voter is fit to lead")),
-            None => Err(refused("no other voter can be reached")),
-        };
-
-        // A hand-over needs new links, and answers. Without them, the others may still hear this node's
-        // heartbeats, and would never elect a leader.
-        let can_others_elect = observed.voters().len() >= MIN_FAULT_TOLERANT_VOTERS;
-        if handed_over.is_err() && can_others_elect {
+        // A hand-over needs a new link. Without one, the others may still hear this node on the old links, and
+        // would never elect a leader.
+        let handed_over = self.hand_over(Some(NodeId(target))).await;
+        if handed_over.is_err() && observed.voters().len() >= MIN_FAULT_TOLERANT_VOTERS {
             self.fall_silent().await;
         }
-        handed_over
+        handed_over.map(drop)
     }
 
     /// Sends neither heartbeats nor entries for the time of an election.
@@ -80,7 +75,10 @@ impl Members {
         self.is_muted.store(true, Ordering::Relaxed);
         let _unmute = Unmute(self);
 
-        drop(tokio::time::timeout(self.hand_over_timeout(), leadership.wait_for(|now| !now.is_me)).await);
+        drop(
+            tokio::time::timeout(self.timings.hand_over_timeout(), leadership.wait_for(|now| !now.is_me))
+                .await,
+        );
     }
 
     /// Checks that `node` is a reachable voter.
@@ -96,11 +94,6 @@ impl Members {
             return Err(refused(format!("{name} was not heard for {silent_for}")));
         }
         Ok(())
-    }
-
-    /// Returns a timeout that is long enough to cover the election after a failed hand-over.
-    fn hand_over_timeout(&self) -> Duration {
-        self.timings.election * 8
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) struct Links(Mutex<BTreeMap<u64, Link>>);
 #[derive(Debug)]
 struct Link {
     first_tested_at: Instant,
-    /// When the last test began that passed.
+    /// When the last test passed. Its steps have time limits, which follow `raft.election_ms`.
     passed_at: Option<Instant>,
     /// When the other node's last test arrived here.
     called_at: Option<Instant>,
@@ -160,11 +160,10 @@ impl Members {
 
     /// Returns `id`.
     async fn test_link(&self, id: u64, address: NodeAddress) -> u64 {
-        let began = Instant::now();
         let tested = self.exchange_test_messages(id, address).await;
 
         self.links.update(id, |link| {
-            link.passed_at = link.passed_at.max(tested.is_ok().then_some(began));
+            link.passed_at = link.passed_at.max(tested.is_ok().then(Instant::now));
             link.error = tested.err().map(|error| error.to_string());
         });
         id
@@ -199,13 +198,13 @@ impl Members {
     /// Records the age of the proof that this node can make changes. `proven_term` is the term of the last call.
     fn prove_changes(&self, proven_term: &mut Option<u64>) {
         let leadership = self.leadership.borrow().clone();
-        // No link is to blame for the time without a leader, or for the faults of an earlier one.
-        let leader = leadership.leader.filter(|_| leadership.is_me || !self.is_cut_off());
-        if proven_term.replace(leadership.term) != Some(leadership.term) || leader.is_none() {
+        // No link is to blame for the time without a leader or a quorum, or for the faults of an earlier leader.
+        let is_new_term = proven_term.replace(leadership.term) != Some(leadership.term);
+        if is_new_term || leadership.leader.is_none() || self.is_cut_off() {
             self.tasks.excuse_proof(Task::ChangeProof);
         }
 
-        let Some((leader, address)) = leader else { return };
+        let Some((leader, address)) = leadership.leader else { return };
         let (proven_at, failure) = if leadership.is_me {
             let why = "it leads, but has no working links with a majority of the voters";
             (self.last_contact_with_quorum(), Some(why.to_owned()))

@@ -1,13 +1,15 @@
 //! Proves that this node's disk syncs, and that the node applies what the leader commits (docs/adr/0101).
 //! Neither proof adds to the log.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use common::tasks::{PROOF_INTERVAL, SLOWEST_PROOF, Task};
+use common::tasks::{PROOF_INTERVAL, Task};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::{WeakStore, upgrade};
+use super::{Store, WeakStore, upgrade};
 use crate::LogStore;
 use crate::disk::is_out_of_space;
 use crate::members::Members;
@@ -17,15 +19,20 @@ use crate::members::Members;
 pub(super) async fn prove_syncs(members: Arc<Members>, log: LogStore, failed: watch::Sender<Option<String>>) {
     loop {
         let began = Instant::now();
+        // The last round has written the mark. So its sync reaches the disk even if the log has no new entries.
+        let sync_mark = async {
+            let synced = log.sync_mark().await;
+            *members.sync_time.lock() = began.elapsed();
+            synced
+        };
         let sync = async {
-            match log.sync().await {
+            match futures::future::try_join(log.sync(), sync_mark).await {
                 // A full disk has a check of its own.
                 Err(error) if is_out_of_space(&error) => Ok(()),
-                synced => synced,
+                synced => synced.map(drop),
             }
         };
         members.tasks.prove(Task::SyncProof, sync).await;
-        *members.sync_time.lock() = began.elapsed();
 
         if let Err(error) = log.check_writable() {
             failed.send_replace(Some(error.to_string()));
@@ -41,21 +48,31 @@ pub(super) async fn prove_applying(weak: WeakStore) {
 
     while let Some(store) = upgrade(&weak) {
         let began = Instant::now();
-        let tasks = &store.membership().tasks;
-        let term = store.inner.leadership.borrow().term;
-        let has_leader = store.live_leader().is_some();
+        let term = term_with_leader(&store);
 
         // The node is not to blame for the time without a leader, or for the faults of an earlier one.
-        if proven_term.replace(term) != Some(term) || !has_leader {
-            tasks.excuse_proof(Task::ApplyProof);
+        if std::mem::replace(&mut proven_term, term) != term || term.is_none() {
+            store.membership().tasks.excuse_proof(Task::ApplyProof);
         }
-        if has_leader && store.linearizable_within(SLOWEST_PROOF).await.is_err() {
-            let applied = *store.applied().borrow();
-            let why = format!("it has not caught up with the leader, and is at entry {applied}");
-            tasks.record_failure(Task::ApplyProof, "", &why);
+        if term.is_some() {
+            catch_up_in(term, &store).await;
         }
 
         drop(store);
         tokio::time::sleep_until(began + PROOF_INTERVAL).await;
+    }
+}
+
+fn term_with_leader(store: &Store) -> Option<u64> {
+    store.live_leader().map(|_| store.inner.leadership.borrow().term)
+}
+
+/// Waits until the node has caught up, however long that takes, or until it has lost the leader of `term`.
+async fn catch_up_in(term: Option<u64>, store: &Store) {
+    let mut caught_up = pin!(store.linearizable_within(Duration::MAX));
+
+    while timeout(PROOF_INTERVAL, &mut caught_up).await.is_err() && term_with_leader(store) == term {
+        let why = format!("it is still at entry {}", *store.applied().borrow());
+        store.membership().tasks.record_failure(Task::ApplyProof, "", &why);
     }
 }

@@ -67,6 +67,7 @@ struct State {
     unsynced_names: Vec<NameChange>,
     latency: (u64, u64),
     full: bool,
+    is_stalled: bool,
     failing_syncs: u32,
     /// Whether an injected error was returned since the last repair.
     returned_error: bool,
@@ -99,6 +100,7 @@ impl MemoryDisk {
             unsynced_names: Vec::new(),
             latency: (0, 2),
             full: false,
+            is_stalled: false,
             failing_syncs: 0,
             returned_error: false,
         })))
@@ -126,6 +128,11 @@ impl MemoryDisk {
     /// Sets the range of the duration of disk operations, in milliseconds.
     pub fn set_latency(&self, from: u64, to: u64) {
         self.lock().latency = (from, to);
+    }
+
+    /// Keeps all operations that run on the disk's threads from ending.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.lock().is_stalled = is_stalled;
     }
 
     pub fn set_full(&self, full: bool) {
@@ -394,6 +401,9 @@ impl Disk for MemoryDisk {
         // The task ends with the node's runtime, as the node's threads would.
         drop(Handle::current().spawn(async move {
             tokio::time::sleep(latency).await;
+            while disk.lock().is_stalled {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
             {
                 let mut state = disk.lock();
                 state.covers = Some((begun, state.next_change));

@@ -154,7 +154,7 @@ fn pool() -> PoolSettings {
     }
 }
 
-fn registration(node: NodeId, name: &NodeName, cluster_addr: &str) -> Command {
+pub fn registration(node: NodeId, name: &NodeName, cluster_addr: &str) -> Command {
     Command::RegisterNode(NodeRegistration {
         node,
         name: name.clone(),

@@ -9,6 +9,7 @@ pub mod counts;
 mod disk;
 mod faults;
 mod fleet;
+mod hangs;
 mod health;
 mod history;
 mod network;

@@ -25,6 +25,9 @@ pub use stream::SimStream;
 /// The normal latency in milliseconds.
 const DEFAULT_LATENCY: (u64, u64) = (1, 3);
 
+/// A narrow link loses parcels with more bytes than this.
+const NARROW_BYTES: usize = 1400;
+
 /// The sending and the receiving node.
 type Direction = (usize, usize);
 
@@ -70,6 +73,7 @@ struct State {
     highest: BTreeMap<Direction, u64>,
     ports: Vec<Port>,
     cut: BTreeSet<Direction>,
+    narrow: BTreeSet<Direction>,
     slow: BTreeMap<Direction, (u64, u64)>,
 }
 
@@ -105,6 +109,7 @@ impl SimNetwork {
             highest: BTreeMap::new(),
             ports: (0..nodes).map(|_| Port::default()).collect(),
             cut: BTreeSet::new(),
+            narrow: BTreeSet::new(),
             slow: BTreeMap::new(),
         })))
     }
@@ -175,6 +180,11 @@ impl SimNetwork {
         self.lock().cut.insert((from, to));
     }
 
+    /// Loses large parcels from one node to another until `heal`. Their streams then carry nothing more.
+    pub fn narrow(&self, from: usize, to: usize) {
+        self.lock().narrow.insert((from, to));
+    }
+
     /// Returns whether data passes between two nodes in at least one direction.
     #[must_use]
     pub fn connects(&self, one: usize, other: usize) -> bool {
@@ -193,7 +203,8 @@ impl SimNetwork {
         {
             let mut state = self.lock();
             state.slow.remove(&(from, to));
-            if state.cut.remove(&(from, to)) {
+            let was_narrow = state.narrow.remove(&(from, to));
+            if state.cut.remove(&(from, to)) || was_narrow {
                 let ends: Vec<_> = state
                     .conns
                     .iter()
@@ -219,7 +230,7 @@ impl SimNetwork {
     pub fn heal_all(&self) {
         let ways: BTreeSet<Direction> = {
             let state = self.lock();
-            state.cut.iter().chain(state.slow.keys()).copied().collect()
+            state.cut.iter().chain(&state.narrow).chain(state.slow.keys()).copied().collect()
         };
         ways.into_iter().for_each(|(from, to)| self.heal(from, to));
     }
@@ -277,6 +288,12 @@ impl State {
                 "held by a one-way cut"
             };
             self.counts.add(kind);
+            conn.held[to].push_back(parcel);
+            return;
+        }
+        let is_large = matches!(&parcel, Packet::Data(bytes) if bytes.len() > NARROW_BYTES);
+        if self.narrow.contains(&way) && (is_large || !conn.held[to].is_empty()) {
+            self.counts.add("held by a narrow link");
             conn.held[to].push_back(parcel);
             return;
         }

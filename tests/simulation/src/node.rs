@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use common::tasks::TaskBoard;
 use domain::{BootId, ClusterId, NodeId, Timestamp};
 use raft_store::disk::Disk;
 use raft_store::random::Random;
@@ -15,6 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::clock::WallClock;
 use crate::disk::MemoryDisk;
+use crate::hangs;
 use crate::network::{Dial, SimNetwork};
 
 /// Settings shared by all nodes.
@@ -58,6 +60,7 @@ pub struct Process {
     opened: Slot<Result<(Store, NodeId), String>>,
     fatal: Slot<End>,
     stopped: Slot<()>,
+    pub tasks: TaskBoard,
     /// The store, once it is open.
     pub store: Option<Store>,
     /// A number that is unique among all processes of all nodes.
@@ -136,7 +139,19 @@ impl SimNode {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
         let opened = Slot::default();
         let fatal = Slot::default();
-        let open = open(self.index, self.disk.clone(), self.clock.clone(), network.clone(), setting.clone());
+        let tasks = {
+            let _runtime = runtime.enter();
+            hangs::new_board()
+        };
+        let open = open(
+            self.index,
+            self.disk.clone(),
+            self.clock.clone(),
+            network.clone(),
+            setting.clone(),
+            tasks.clone(),
+        );
+        let proofs = tasks.clone();
         let result = Arc::clone(&opened);
         let failed = Arc::clone(&fatal);
         runtime.spawn(async move {
@@ -147,6 +162,7 @@ impl SimNode {
                 tokio::select! {
                     biased;
                     why = store.failed() => leave(&failed, End::Failed(why)),
+                    never = hangs::step_down_when_unfit(&store, &proofs) => match never {},
                     why = store.removed() => leave(&failed, End::Removed(format!("{why:?}"))),
                 }
             }
@@ -157,6 +173,7 @@ impl SimNode {
             opened,
             fatal,
             stopped,
+            tasks,
             store: None,
             life,
             seen: 0,
@@ -252,6 +269,13 @@ impl SimNode {
         self.store()?.live_leader()
     }
 
+    /// Returns whether the node fails a proof of progress, or has no leader to prove it with.
+    pub fn is_unready(&self) -> bool {
+        let Some(process) = &self.process else { return true };
+        let _runtime = process.runtime.enter();
+        hangs::has_overdue_proof(&process.tasks) || self.store().and_then(Store::live_leader).is_none()
+    }
+
     /// Runs a task in the node.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = &self.process {
@@ -270,6 +294,7 @@ async fn open(
     clock: WallClock,
     network: SimNetwork,
     setting: Setting,
+    tasks: TaskBoard,
 ) -> Result<(Store, NodeId), String> {
     let data_dir = data_dir(index);
     let node = identity::load_or_create(&disk, &data_dir).map_err(|error| error.to_string())?;
@@ -282,7 +307,7 @@ async fn open(
         seeds: setting.seeds,
         bootstrap_expect: setting.expect,
         edition: None,
-        tasks: Default::default(),
+        tasks,
         incoming: Box::new(network.start(index)),
         transport: Arc::new(Dial { network, from: index }),
         disk: Arc::new(disk),

@@ -172,7 +172,15 @@ impl World {
             self.step(false)?;
         }
         let state = self.recover()?;
-        fleet.judge(&state)
+        fleet.judge(&state)?;
+
+        // The other voters must be a majority by themselves.
+        if self.all_vote() {
+            let mut rng = SmallRng::seed_from_u64(self.rng.next_u64());
+            self.live_with_hang(&mut rng)?;
+            self.recover()?;
+        }
+        Ok(())
     }
 
     /// Ends all faults. Returns the state on which the members then agree.
@@ -193,7 +201,7 @@ impl World {
     }
 
     /// Simulates one millisecond.
-    fn step(&mut self, may_ask: bool) -> Result<(), String> {
+    pub(crate) fn step(&mut self, may_ask: bool) -> Result<(), String> {
         self.now += 1;
         self.clock.store(self.now, Ordering::Relaxed);
         self.network.advance(self.now);
@@ -402,6 +410,7 @@ impl World {
             node.paused_until = 0;
             node.down_until = 0;
             node.clock.skew(0);
+            node.disk.set_stalled(false);
             node.disk.set_latency(0, 2);
             node.disk.set_full(false);
             node.disk.fail_syncs(0);
@@ -436,7 +445,7 @@ impl World {
             && 2 * members.count() > status.voters.len()
     }
 
-    fn describe_nodes(&self) -> String {
+    pub(crate) fn describe_nodes(&self) -> String {
         let line = |node: &SimNode| match node.store() {
             Some(store) => format!("    n{} {:?}: {:?}", node.index, node.id, store.status()),
             None => format!("    n{} {:?} is not open", node.index, node.id),

@@ -25,6 +25,7 @@ fn seeds_find_no_violation() -> Result {
     {
         assert!(said.contains(&format!("workers: {event}")), "never happened with workers: {event}");
     }
+    assert!(said.contains("hang: "), "no node hung");
     Ok(())
 }
 

@@ -27,7 +27,7 @@ pub enum ProofState {
 pub(super) struct Proof {
     /// When the last try began that succeeded in time.
     timely_at: Duration,
-    /// When the last try began that succeeded at all.
+    /// When the last try succeeded, however long it took.
     answered_at: Duration,
 }
 
@@ -40,7 +40,7 @@ impl Proof {
     pub(super) fn renew(&mut self, began: Duration, now: Duration) -> bool {
         let is_timely = now.saturating_sub(began) <= SLOWEST_PROOF;
 
-        self.answered_at = self.answered_at.max(began);
+        self.answered_at = now;
         if is_timely {
             self.timely_at = self.timely_at.max(began);
         }

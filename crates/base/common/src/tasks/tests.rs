@@ -173,14 +173,15 @@ fn slow_tries_make_a_proof_overdue_but_never_hung() {
     let (board, host) = board();
     board.record_proof(Task::SyncProof, Duration::ZERO);
 
-    let slow = Duration::from_secs(6);
+    let slow = Duration::from_secs(25);
     for _ in 0..10 {
         *host.time.lock() += slow;
+        assert_ne!(proof_state(&board), ProofState::Hung);
         board.record_proof(Task::SyncProof, slow);
     }
 
     assert_eq!(proof_state(&board), ProofState::Overdue);
-    assert_eq!(board.statuses()[0].error.as_ref().unwrap().1, "the last try took 6.0 s");
+    assert_eq!(board.statuses()[0].error.as_ref().unwrap().1, "the last try took 25.0 s");
 }
 
 #[test]

@@ -22,12 +22,17 @@ pub(super) fn reason_to_step_down(obstacles: &[Obstacle], stalled_actor: Option<
 
 /// Returns the members that would lead no better. A follower's other proofs may fail because of the leader.
 pub(super) fn unfit_to_lead(facts: &Facts) -> BTreeSet<NodeId> {
-    let shared = facts.shared_faults();
-    let is_own_fault = |proof| matches!(proof, Task::FileProof | Task::SyncProof) && !shared.contains(&proof);
+    let voters =
+        BTreeSet::from_iter(facts.members.iter().filter(|member| member.votes).map(|member| member.id));
     let is_unfit = |member: &&MemberFacts| {
         let Some(checkup) = &member.checkup else { return false };
         let lacks_key = checkup.obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
-        lacks_key || !member.stores_entries() || member.overdue_proofs().any(is_own_fault)
+        let has_own_fault =
+            member.overdue_proofs().any(|proof| matches!(proof, Task::FileProof | Task::SyncProof));
+        let unreached = checkup.link_faults.iter().filter(|(to, _)| voters.contains(to)).count();
+        let lacks_majority = voters.len() - unreached <= voters.len() / 2;
+
+        lacks_key || has_own_fault || lacks_majority || !member.stores_entries()
     };
 
     facts.members.iter().filter(is_unfit).map(|member| member.id).collect()

@@ -168,9 +168,11 @@ impl Monitor {
 
     /// Returns why a load balancer should prefer the other peers.
     pub fn obstacle_to_readiness(&self) -> Option<Obstacle> {
-        let obstacles = self.obstacles();
-        let shared = self.own.shared_faults.borrow();
-        obstacles.into_iter().find(|obstacle| obstacle.proof().is_none_or(|proof| !shared.contains(&proof)))
+        // Some peer must take the webhooks, even if none can start a job.
+        let lacks_any_engine = self.own.shared_faults.borrow().contains(&Task::EngineProof);
+        let is_excused =
+            |obstacle: &Obstacle| lacks_any_engine && obstacle.proof() == Some(Task::EngineProof);
+        self.obstacles().into_iter().find(|obstacle| !is_excused(obstacle))
     }
 
     /// Returns the problems that currently prevent this node from taking work.
@@ -259,9 +261,8 @@ impl Monitor {
 
     /// Returns whether this node has tried to give up its leadership.
     async fn step_down_if_unfit(&self, facts: &Facts) -> bool {
-        let is_leader = self.own.store.leadership().borrow().is_me;
         let reason = leadership::reason_to_step_down(&self.obstacles(), self.own.actors.stalled_again());
-        let Some(why) = reason.filter(|_| is_leader) else { return false };
+        let Some(why) = reason.filter(|_| self.own.store.is_leader()) else { return false };
 
         match self.own.store.step_down(&leadership::unfit_to_lead(facts)).await {
             Ok(()) => tracing::warn!(why, "this node has given up its leadership"),

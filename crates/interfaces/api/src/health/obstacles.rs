@@ -35,8 +35,11 @@ pub fn add_proofs(other: Fitness, tasks: TaskBoard, shared: SharedFaults) -> Fit
         let obstacle = |(proof, state): (Task, ProofState)| {
             // No job can start without the engine, but those that run need none.
             let is_engine = proof == Task::EngineProof;
-            let counts = state >= ProofState::Overdue && (is_engine || !shared.contains(&proof));
-            let is_hung = state == ProofState::Hung && !is_engine;
+            let is_shared = shared.contains(&proof);
+            // Peers that are all slow go on. Those that all hang can do nothing, but their jobs have nowhere to go.
+            let limit = if is_shared && !is_engine { ProofState::Hung } else { ProofState::Overdue };
+            let counts = state >= limit;
+            let is_hung = state == ProofState::Hung && !is_engine && !is_shared;
             counts.then(|| Obstacle::Stalled { proof: proof.rules().name.to_owned(), is_hung })
         };
         Vec::from_iter(tasks.proofs().into_iter().filter_map(obstacle))

@@ -36,12 +36,15 @@ impl MemberFacts {
 }
 
 impl Facts {
-    /// Returns the proofs with which every peer that has answered is late. Shutting a node out for one of them
-    /// would help nobody.
+    /// Returns the proofs with which every peer that has answered is late, if most voters have. Shutting a node
+    /// out for one of them would help nobody.
     #[must_use]
     pub fn shared_faults(&self) -> BTreeSet<Task> {
+        let voters = self.members.iter().filter(|member| member.votes).count();
+        let has_majority = checkups(self).filter(|(member, _)| member.votes).count() > voters / 2;
+
         let is_shared = |proof: &Task| checkups(self).all(|(member, _)| member.is_late_with(*proof));
-        SHARED_PROOFS.into_iter().filter(is_shared).collect()
+        SHARED_PROOFS.into_iter().filter(|proof| has_majority && is_shared(proof)).collect()
     }
 
     /// Lists the faulty links between members that answer, as caller, target and fault.
