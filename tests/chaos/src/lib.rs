@@ -18,6 +18,7 @@ pub mod golden;
 pub mod history;
 pub mod languages;
 pub mod losses;
+pub mod missing;
 pub mod oracle;
 pub mod project;
 pub mod prometheus;
