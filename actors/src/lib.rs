@@ -47,5 +47,5 @@ pub mod internals {
     pub use crate::queue::intents::{Intent, Intents};
     pub use crate::runner::margin::{ClockReading, HALF_LIFE, Margin};
     pub use crate::runner::reaper::parse_directory_name;
-    pub use crate::upkeep::resealing::{UnreadableSecrets, reseal_commands};
+    pub use crate::upkeep::resealing::{ResealError, UnreadableSecrets, reseal, reseal_commands};
 }

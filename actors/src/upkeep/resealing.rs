@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{KeyId, Sealed};
+use domain::{KeyId, Refusal, Reply, Sealed};
 use job_context::job_secrets::stored_secrets;
 use ractor::ActorProcessingErr;
 use secrets::{Vault, sealing_key_id};
@@ -17,13 +17,22 @@ use state_machine::{Command, Reseal, ResealShared};
 use tokio_util::sync::CancellationToken;
 
 use crate::leader::LeaderContext;
-use crate::replica::ProposeError;
+use crate::replica::{ProposeError, Replica};
 use crate::wakeups::ticker;
 
 /// Interval between checks for secrets sealed with another key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of secrets that are re-encrypted before the results are proposed.
 const MAX_BATCH: usize = 64;
+
+/// Why a round has left secrets with an old key. The next round tries again.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResealError {
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Refused(Refusal),
+}
 
 /// Remembers secrets that the current keys cannot open, so that they are skipped until the keys change.
 #[derive(Default)]
@@ -53,7 +62,8 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             _ = ticker.tick() => {}
         }
 
-        let Some(resealed) = stop.run_until_cancelled(reseal(&leader, &mut unreadable)).await else {
+        let round = reseal(&*leader.replica, &leader.options.outbox.vault, &mut unreadable);
+        let Some(resealed) = stop.run_until_cancelled(round).await else {
             return Ok(());
         };
         if let Ok(count @ 1..) = resealed {
@@ -72,17 +82,26 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
 }
 
 /// Reseals every readable secret that still uses an old key. Returns the number of resealed secrets.
-async fn reseal(leader: &LeaderContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
+pub async fn reseal(
+    replica: &dyn Replica,
+    vault: &Vault,
+    unreadable: &mut UnreadableSecrets,
+) -> Result<usize, ResealError> {
     let mut count = 0;
     loop {
-        let commands = reseal_commands(&leader.options.outbox.vault, &leader.replica.state(), unreadable);
+        let commands = reseal_commands(vault, &replica.state(), unreadable);
         if commands.is_empty() {
             return Ok(count);
         }
 
         for command in commands {
-            leader.replica.propose(command).await?;
-            count += 1;
+            match replica.propose(command).await? {
+                // The repository was removed meanwhile, and its secrets with it.
+                Reply::Refused(Refusal::NotFound { .. }) => {}
+                // The next batch would have the same secret again, without end.
+                Reply::Refused(refusal) => return Err(ResealError::Refused(refusal)),
+                _ => count += 1,
+            }
         }
     }
 }

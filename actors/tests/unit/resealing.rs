@@ -1,16 +1,22 @@
 //! The rotation of the keys that seal secrets.
 
 use std::fs;
+use std::sync::Arc;
 
-use actors::internals::{UnreadableSecrets, reseal_commands};
+use actors::internals::{ResealError, UnreadableSecrets, reseal, reseal_commands};
+use actors::replica::{Leadership, ProposeError, Replica};
 use cluster_state::ClusterState;
 use domain::{
-    BootId, Capacity, CloneCredential, ForgeAccess, Labels, NodeId, NotificationRule, Reply, RepoId,
-    Resources, Sealed, StatusApi, Timestamp,
+    BootId, Capacity, CloneCredential, ForgeAccess, Labels, LogIndex, NodeId, NotificationRule, Refusal,
+    Reply, RepoId, Resources, Sealed, StatusApi, Timestamp,
 };
+use futures::future::BoxFuture;
 use job_context::job_secrets::stored_secrets;
 use secrets::{Purpose, Vault};
-use state_machine::{AnnounceKeys, Apply, Command, Entry, NodeRegistration, PutRule};
+use state_machine::{AnnounceKeys, Apply, Command, Effect, Entry, NodeRegistration, PutRule};
+use tokio::sync::{broadcast, watch};
+
+use crate::support::OneCopy;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -110,5 +116,63 @@ fn secrets_are_resealed_once_every_node_has_the_key() -> Result {
         Some(&*secret),
     ];
     assert_eq!(opened, wanted.map(|text| text.map(str::to_owned)));
+    Ok(())
+}
+
+/// Refuses the first proposal.
+struct RefusingOnce {
+    copy: Arc<OneCopy>,
+    refusal: parking_lot::Mutex<Option<Refusal>>,
+}
+
+impl Replica for RefusingOnce {
+    fn propose(&self, command: Command) -> BoxFuture<'_, std::result::Result<Reply, ProposeError>> {
+        match self.refusal.lock().take() {
+            Some(refusal) => Box::pin(std::future::ready(Ok(Reply::Refused(refusal)))),
+            None => self.copy.propose(command),
+        }
+    }
+
+    fn state(&self) -> Arc<ClusterState> {
+        self.copy.state()
+    }
+
+    fn applied(&self) -> watch::Receiver<LogIndex> {
+        self.copy.applied()
+    }
+
+    fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
+        self.copy.effects()
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, std::result::Result<(), ProposeError>> {
+        self.copy.confirm()
+    }
+
+    fn current(&self) -> BoxFuture<'_, std::result::Result<(), ProposeError>> {
+        self.copy.current()
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.copy.leadership()
+    }
+}
+
+#[tokio::test]
+async fn refused_secret_does_not_count_as_resealed() -> Result {
+    const READABLE_SECRETS: usize = 4;
+    let both = vault(&["b", "a"])?;
+    let gone = domain::not_found("repository", RepoId(1));
+    let other = domain::invalid("secret", "it is odd");
+
+    for (refusal, expected) in
+        [(gone, Ok(READABLE_SECRETS)), (other.clone(), Err(ResealError::Refused(other)))]
+    {
+        let copy = OneCopy::led_by(NodeId(1));
+        repository(&vault(&["a"])?)?.into_iter().for_each(|command| drop(copy.apply(command)));
+        let replica = RefusingOnce { copy, refusal: Some(refusal).into() };
+
+        assert_eq!(reseal(&replica, &both, &mut UnreadableSecrets::default()).await, expected);
+    }
     Ok(())
 }
