@@ -42,7 +42,8 @@ impl HeartbeatReceiver {
         current.take_if(|current| Arc::ptr_eq(current, leases));
     }
 
-    /// Handles a heartbeat: renews the node's lease and records which attempts the node has.
+    /// Handles a heartbeat: renews the node's lease and records which attempts the node has. The heartbeat of a
+    /// process that may not register yet only tells the leader that this process waits.
     ///
     /// # Errors
     /// [`Rejection::NotLeader`], or [`Rejection::NotRegistered`] if the node was declared lost or is about to
@@ -57,6 +58,9 @@ impl HeartbeatReceiver {
     ) -> LeaseAnswer {
         let leases = self.current().ok_or(Rejection::NotLeader)?;
         if !replica.state().is_registered(node, boot) {
+            if replica.state().check_takeover(node, boot).is_err() {
+                leases.with_table(|table, _| table.note_successor(node));
+            }
             return Err(Rejection::NotRegistered);
         }
 

@@ -83,7 +83,7 @@ pub(super) async fn run(
 /// Runs one round: registers if necessary, ends the attempts that must end, and sends a heartbeat.
 async fn beat(runners: &Runners, gateway: &Gateway, registration: &mut Registration) -> HeartbeatOutcome {
     if !registration.is_done {
-        registration.is_done = register(&runners.context, &mut registration.pending_since).await;
+        registration.is_done = register(&runners.context, gateway, &mut registration.pending_since).await;
         if !registration.is_done {
             return HeartbeatOutcome::WaitAsUsual;
         }
@@ -100,7 +100,7 @@ async fn beat(runners: &Runners, gateway: &Gateway, registration: &mut Registrat
 }
 
 /// Registers this node with the cluster if it is able to work, and returns whether that succeeded.
-async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) -> bool {
+async fn register(context: &RunnerContext, gateway: &Gateway, pending_since: &mut Option<Instant>) -> bool {
     let record_failure = |why: &str| context.tasks().record_failure(Task::Registration, "", why);
 
     // The list of attempts is not needed here. Asking for it only shows whether the executor works.
@@ -118,6 +118,7 @@ async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) 
     match context.replica.propose(Command::RegisterNode(context.options.facts.clone())).await {
         Ok(Reply::Refused(refusal)) => {
             record_failure(&format!("the cluster refused to register this node: {refusal}"));
+            announce_as_successor(context, gateway).await;
             false
         }
         Ok(_) => {
@@ -133,6 +134,20 @@ async fn register(context: &RunnerContext, pending_since: &mut Option<Instant>) 
             false
         }
     }
+}
+
+/// Tells the leader that this process waits until the node's earlier one is declared lost. Otherwise the leader may
+/// wait for that one for `leases.safe_job_ms`. It rejects the heartbeat, so there is no lease in the answer.
+async fn announce_as_successor(context: &RunnerContext, gateway: &Gateway) {
+    let facts = &context.options.facts;
+    if context.replica.state().check_takeover(facts.node, facts.boot).is_ok() {
+        return;
+    }
+    let Some(leader) = leader_id(&context.replica.leadership().borrow()) else { return };
+
+    let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings: Vec::new(), slots: 0 };
+    let answer = gateway.call(leader, request).await;
+    tracing::debug!(%leader, ?answer, "told the leader that this process waits for the node's place");
 }
 
 /// Tells the cluster this node's release although it cannot run jobs, because no node works before the agreement.

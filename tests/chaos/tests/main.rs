@@ -41,6 +41,7 @@ mod provenance;
 mod reads;
 mod recovery;
 mod restart;
+mod restored_disks;
 mod saturation;
 mod shells;
 mod slow_disk;

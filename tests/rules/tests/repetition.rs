@@ -117,6 +117,22 @@ fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
 }
 
 #[test]
+fn leader_waits_only_for_the_lease_of_a_node_whose_successor_cannot_register() {
+    let cluster = with_running(Cluster::of_fourth_release(), job_for("linux"));
+    let mut table = table();
+    beat(&mut table, NODE, 0).unwrap();
+    table.note_successor(NODE);
+    assert_eq!(table.expire(&cluster.state, at(29)), []);
+
+    // The first process was only frozen, so the other one was a copy.
+    beat(&mut table, NODE, 29).unwrap();
+    assert_eq!(table.expire(&cluster.state, at(100)), []);
+
+    table.note_successor(NODE);
+    assert_eq!(table.expire(&cluster.state, at(100)), [(NODE, BOOT)]);
+}
+
+#[test]
 fn leader_that_regains_its_quorum_gives_nodes_a_whole_lease_to_report() {
     let cluster = with_running(Cluster::of_fourth_release(), deployment());
     let mut table = table();

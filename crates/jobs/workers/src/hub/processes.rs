@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use actors::gateway::{Answer, Request};
+use actors::gateway::{Answer, Request, WorkerHeartbeat};
 use cluster_state::ClusterState;
 use domain::{BootId, NodeId, Reply};
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -19,6 +19,8 @@ use crate::protocol::{LinkRefusal, Purpose};
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Also covers the way to the worker's peer, and ends before a starting worker gives up.
 const RELAYED_PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The refusal waits for the announcement. The process calls again within seconds, which repeats one that was lost.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_PINGS: usize = 64;
 
 /// The pings that a session must send. Each sender is told of the answer.
@@ -66,6 +68,9 @@ impl Hub {
                 Purpose::Output => Some("another process has linked as this worker".to_owned()),
                 Purpose::Blobs | Purpose::Sources(_) | Purpose::Http => None,
             };
+            if waits.is_some() && *purpose == Purpose::Control {
+                self.announce_successor(worker.id, boot).await;
+            }
             waits.map_or(Ok(()), |why| Err(LinkRefusal::Unavailable(why)))?;
         }
         let (sender, pings) = mpsc::channel(MAX_PINGS);
@@ -86,6 +91,13 @@ impl Hub {
             Ok(_) => Ok(pings),
             Err(error) => Err(LinkRefusal::Unavailable(error.to_string())),
         }
+    }
+
+    /// Tells the leader that a process waits until the worker's earlier one is declared lost. The leader rejects the
+    /// heartbeat, but no longer waits for the earlier process beyond its lease.
+    async fn announce_successor(&self, worker: NodeId, boot: BootId) {
+        let heartbeat = WorkerHeartbeat { boot, holdings: Vec::new(), slots: 0 };
+        drop(timeout(ANNOUNCEMENT_TIMEOUT, self.renew_lease(worker, heartbeat)).await);
     }
 
     async fn refuse_copy(

@@ -63,6 +63,8 @@ struct Lease {
     /// None before the node's first heartbeat in this term.
     heartbeat: Option<Arc<Heartbeat>>,
     is_given_up: bool,
+    /// Whether another process has asked for the node's place since the lease was last renewed.
+    has_successor: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,9 +122,16 @@ impl LeaseTable {
             expires: now + self.duration,
             heartbeat: Some(Arc::new(heartbeat)),
             is_given_up: false,
+            has_successor: false,
         };
         self.leases.insert(node, lease);
         Ok(granted)
+    }
+
+    /// Records that a process with a moved or restored data directory wants to run as this node. It cannot register
+    /// while the node has jobs, so waiting beyond the lease would hold up the very process that can run them.
+    pub fn note_successor(&mut self, node: NodeId) {
+        self.leases.entry(node).and_modify(|lease| lease.has_successor = true);
     }
 
     /// Grants fresh leases to nodes without one. Returns the nodes that it gives up. Cost: O(n log n).
@@ -131,8 +140,13 @@ impl LeaseTable {
         self.cooldowns.retain(|id, _| state.nodes.contains(id));
         let mut expired = Vec::new();
         for (id, node) in state.nodes.iter().filter(|(_, node)| !node.lost) {
-            let fresh =
-                Lease { boot: node.boot, expires: now + self.duration, heartbeat: None, is_given_up: false };
+            let fresh = Lease {
+                boot: node.boot,
+                expires: now + self.duration,
+                heartbeat: None,
+                is_given_up: false,
+                has_successor: false,
+            };
             if self.leases.entry(*id).or_insert(fresh).expires <= now {
                 expired.push((*id, node.boot));
             }
@@ -163,8 +177,8 @@ impl LeaseTable {
                 && state.is_worker(node)
                 && state.held_jobs(node).any(|(id, job)| state.goes_on_alone(id, job))
         };
-        silent_for < self.safe_job_time
-            && (may_be_looking_for_leader() || state.is_worth_waiting_for(node, candidates))
+        let would_only_lose_work = || !lease.has_successor && state.is_worth_waiting_for(node, candidates);
+        silent_for < self.safe_job_time && (may_be_looking_for_leader() || would_only_lose_work())
     }
 
     /// Drops a lease after the node's loss was committed. If the node registers again, it gets a new lease.
