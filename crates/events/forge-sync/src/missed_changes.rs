@@ -45,6 +45,10 @@ pub(crate) struct Findings {
 }
 
 impl MissedChanges {
+    pub(crate) fn has_waiting_moves(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// `patience` is how long a webhook may take. Its payload is richer than what the lists have.
     pub(crate) async fn find(
         &mut self,
@@ -66,7 +70,8 @@ impl MissedChanges {
             return Ok(findings);
         }
         findings.listed_refs = listed.len();
-        let earlier = std::mem::take(&mut self.waiting);
+        // The earlier moves stay until the end, so that a check which fails midway forgets none.
+        let mut waiting = Vec::new();
         let mut gone = Vec::new();
         let mut failure = Ok(());
         let changes = server.connector.compare(id, &listed, &before_list).await?;
@@ -74,13 +79,13 @@ impl MissedChanges {
         let finder = Finder { server, api, id, repo, listed: &listed, holds_tags };
         // Branches sort before pull requests, whose sender is found by the push.
         for change in changes {
-            let since = earlier.iter().find(|(known, _)| *known == change).map(|(_, since)| *since);
+            let since = self.waiting.iter().find(|(known, _)| *known == change).map(|(_, since)| *since);
             let was_stale = before_list.was_stale(id, &change);
             let wait = if was_stale { STALE_LIST_PATIENCE } else { patience };
             // A list of several pages can also leave a ref out, so that must be seen twice too.
             let Some(since) = since.filter(|since| since.elapsed() >= wait) else {
                 findings.has_recent_change |= change.to.is_some() && !was_stale;
-                self.waiting.push((change, since.unwrap_or_else(Instant::now)));
+                waiting.push((change, since.unwrap_or_else(Instant::now)));
                 continue;
             };
             if change.to.is_none() {
@@ -93,17 +98,18 @@ impl MissedChanges {
                 Ok(Handled::ByJob) => {}
                 Ok(Handled::AwaitsPusher) => {
                     findings.has_recent_change = true;
-                    self.waiting.push((change, since));
+                    waiting.push((change, since));
                 }
                 // One ref that cannot be built must not hold up the others.
                 Err(error @ (Error::Server(forge_api::Error::Invalid(_)) | Error::Refused(_))) => {
-                    self.waiting.push((change, since));
+                    waiting.push((change, since));
                     failure = Err(error);
                 }
                 Err(error) => return Err(error),
             }
         }
         server.connector.record_moves(id, &gone).await?;
+        self.waiting = waiting;
         self.find_new_bases(&finder, &pull_requests, patience).await?;
         findings.has_recent_change |= !self.new_bases.is_empty();
         failure.map(|()| findings)

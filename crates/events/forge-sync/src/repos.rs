@@ -18,6 +18,9 @@ use state_machine::{AcceptDelivery, EnableRepo};
 
 use crate::{Connector, Error, Server};
 
+/// A person may wait for the answer, and each try can take as long as a proposal waits for a leader.
+const MAX_TRIES_OF_FIRST_LIST: usize = 2;
+
 impl Server {
     /// Returns a repository as the connection's own token sees it.
     pub async fn repo(&self, name: &str) -> Result<ForgeRepo, Error> {
@@ -99,19 +102,27 @@ impl Server {
         }
         self.read_workflows(id, repo).await?;
         // Whatever is pushed after the answer must count as a change.
-        let state = self.connector.state();
-        if !state.has_seen_all_refs(id) {
-            let first_list = async {
-                let token = self.token_for(&repo.full_name).await?;
-                self.connector
-                    .compare(id, &self.list_refs(self.api(&token)?, id, repo).await?.0, &state)
-                    .await
-            };
-            if let Err(error) = first_list.await {
-                tracing::debug!(%error, "cannot list the refs of a new repository; the leader will");
-            }
+        if !self.connector.state().has_seen_all_refs(id)
+            && let Err(error) = self.record_first_list(id, repo).await
+        {
+            tracing::debug!(%error, "cannot list the refs of a new repository; the leader will");
         }
         Ok(())
+    }
+
+    /// Proposes the same list again if that fails. A later list would take the pushes in between for old branches.
+    async fn record_first_list(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
+        let before_list = self.connector.state();
+        let token = self.token_for(&repo.full_name).await?;
+        let (listed, _) = self.list_refs(self.api(&token)?, id, repo).await?;
+
+        let mut tries = 1;
+        loop {
+            match self.connector.compare(id, &listed, &before_list).await {
+                Err(Error::Propose(_) | Error::Refused(_)) if tries < MAX_TRIES_OF_FIRST_LIST => tries += 1,
+                compared => return compared.map(drop),
+            }
+        }
     }
 
     /// Keeps the forge's own Actions from leaving each commit pending, once a repository reports from here. Returns what

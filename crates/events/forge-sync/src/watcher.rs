@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ClusterState;
+use common::Backoff;
 use common::tasks::{Task, TaskBoard};
 use domain::{ContactKind, Fence, RepoId, Timestamp};
 use forge::Forge;
@@ -20,6 +21,9 @@ use crate::missed_changes::{Findings, MissedChanges};
 use crate::missed_deliveries::MissedDeliveries;
 use crate::organizations::OrganizationSync;
 use crate::{Connector, Error, Server};
+
+#[cfg(test)]
+mod tests;
 
 /// People who send no requests are renewed this rarely. That keeps their roles from expiring, so they can still
 /// work if they return while the forge is down.
@@ -77,6 +81,8 @@ struct Watcher {
     next_round: Instant,
     /// When each repository was last checked, and when it is due again.
     checked: HashMap<RepoId, (Timestamp, Instant)>,
+    /// The last delay of each repository whose check has failed, and is tried again early.
+    retry_delays: HashMap<RepoId, Duration>,
     /// Repositories whose webhook is missing or did not bring a push.
     lacks_webhook: HashSet<RepoId>,
     /// When each repository's webhook was last created again.
@@ -110,6 +116,7 @@ impl Connector {
             pace,
             next_round,
             checked: HashMap::new(),
+            retry_delays: HashMap::new(),
             lacks_webhook: HashSet::new(),
             repaired: HashMap::new(),
             missed_changes: HashMap::new(),
@@ -134,8 +141,9 @@ impl Watcher {
             return;
         }
         let mut repos = Vec::from_iter(state.repos_of_connection(&self.name).map(|(_, id)| id));
-        // A random order, so that frequent changes of the leader do not always leave out the same ones.
-        repos.sort_by_cached_key(|_| rand::random::<u32>());
+        // A random order, so that frequent changes of the leader do not always leave out the same ones. But a first
+        // list must not wait.
+        repos.sort_by_cached_key(|id| (state.has_seen_all_refs(*id), rand::random::<u32>()));
         for (id, turn) in repos.into_iter().skip(MAX_REPOS_CHECKED_AT_START).zip(1..) {
             self.checked.insert(id, (now(), Instant::now() + TIME_PER_REPO * turn));
         }
@@ -153,6 +161,9 @@ impl Watcher {
     }
 
     async fn tick(&mut self) {
+        // A leader may have enabled a repository, and ended before its first list. That list builds nothing, so it
+        // must not wait until all other repositories are enabled.
+        self.check_due_repos(|state, id| !state.has_seen_all_refs(id)).await;
         if self.next_fetch <= Instant::now() {
             self.fetch_missed_deliveries().await;
         }
@@ -166,10 +177,16 @@ impl Watcher {
             self.report(summarize(&problems), is_down).await;
             self.renew_idle_people().await;
         }
+        self.check_due_repos(|_, _| true).await;
+    }
+
+    async fn check_due_repos(&mut self, is_wanted: fn(&ClusterState, RepoId) -> bool) {
         let state = self.connector.state();
         let count = state.repos_of_connection(&self.name).count() as u32;
         let interval = self.pace.0.max(TIME_PER_REPO * count.saturating_sub(1));
-        let due = state.repos_of_connection(&self.name).filter(|(_, id)| self.is_due(&state, *id));
+        let due = state
+            .repos_of_connection(&self.name)
+            .filter(|(_, id)| is_wanted(&state, *id) && self.is_due(&state, *id));
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
             let is_cut_off = self.is_cut_off(&state, id);
             let patience = if is_cut_off { self.pace.tick() } else { self.pace.grace() };
@@ -179,6 +196,7 @@ impl Watcher {
             if let Some(repo) = state.repos.get(&id).filter(|_| is_shown) {
                 self.tasks.record_for(Task::RepoChecks, &repo.name, &checked);
             }
+            let last_retry_delay = self.retry_delays.remove(&id);
             let delay = match checked {
                 Ok(Findings { has_recent_change: true, .. }) => patience,
                 Ok(Findings { listed_refs, .. }) => {
@@ -193,10 +211,30 @@ impl Watcher {
                 Err(error) => {
                     let why = format!("cannot check the repository in the forge: {error}");
                     self.connector.report_own_failure(id, ContactKind::Fetch, why).await;
-                    if is_cut_off { self.pace.round() } else { interval }
+                    let usual = if is_cut_off { self.pace.round() } else { interval };
+                    if self.needs_early_retry(id, &error) {
+                        let delay = Backoff::new(self.pace.grace(), usual).next(last_retry_delay);
+                        self.retry_delays.insert(id, delay);
+                        delay
+                    } else {
+                        usual
+                    }
                 }
             };
             self.checked.insert(id, (now(), Instant::now() + delay));
+        }
+    }
+
+    /// Returns whether a failed check may have left a change unbuilt. Others keep their pace, because all repositories
+    /// fail at once while the forge is down, and their retries would use up its rate limit.
+    fn needs_early_retry(&self, id: RepoId, error: &Error) -> bool {
+        match error {
+            Error::Propose(_) | Error::Refused(_) => true,
+            Error::Server(Unavailable(_)) => {
+                !self.connector.state().has_seen_all_refs(id)
+                    || self.missed_changes.get(&id).is_some_and(MissedChanges::has_waiting_moves)
+            }
+            _ => false,
         }
     }
 
@@ -257,6 +295,7 @@ impl Watcher {
         }
         let is_down = !problems.is_empty();
         self.checked.retain(|id, _| state.repos.contains(id));
+        self.retry_delays.retain(|id, _| state.repos.contains(id));
         self.missed_changes.retain(|id, _| state.repos.contains(id));
         self.repaired.retain(|_, at| at.elapsed() < WEBHOOK_REPAIR_PAUSE);
         problems.extend(server.update_access().await);
