@@ -1,15 +1,21 @@
 //! An organisation on GitHub loses a tenth of its webhooks, and the cluster loses its leader. `TROUPE_REPOS` sets the
-//! number of repositories.
+//! number of repositories. `TROUPE_SEED` adds random elections and stalls, as a busy machine has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
+use chaos::missing;
+use fixtures::mock_forge::ApiCall;
 use fixtures::wait::{self, Wait};
 use fixtures::{MockForge, PrivateGit};
+use rand::prelude::*;
 use reqwest::Method;
+use reqwest::redirect::Policy;
+use rustix::process::Signal;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 const WORKFLOW: &str = "on: push\njobs: { test: { runs-on: linux, steps: [uses: actions/checkout@v4] } }";
 /// How many repositories get two pushes to `main`. A run needs about six calls, so three runs in each of 500
@@ -34,24 +40,130 @@ async fn connect(cluster: &Cluster, forge: &MockForge, receiver: usize) {
     assert_eq!(request.send().await.unwrap().status(), 201);
 }
 
-/// Waits until nothing is missing. The comparison gets to one repository every three seconds.
-async fn until_none_missing(what: &str, repos: usize, count_missing: impl AsyncFn() -> usize) {
-    let look = async || {
-        let missing = count_missing().await;
-        wait::saw(format!("{missing} are missing"));
-        (missing == 0).then_some(())
-    };
-    Wait::new(format!("all {what} are there"))
-        .limit(Duration::from_secs(180 + 5 * repos as u64))
-        .every(Duration::from_millis(20 * repos as u64))
-        .until(look)
-        .await;
+/// What a failure is explained from.
+struct Scene<'a> {
+    cluster: &'a Cluster,
+    forge: &'a MockForge,
+    receiver: usize,
+    /// The names of the repositories.
+    repos: &'a [String],
 }
 
-/// Counts the repositories whose refs were listed since a time.
-fn count_listed(forge: &MockForge, since: Instant) -> usize {
-    let lists = forge.calls().into_iter().filter(|call| call.at >= since && call.target.contains("/pulls"));
-    BTreeSet::from_iter(lists.map(|call| call.target)).len()
+impl Scene<'_> {
+    fn client(&self) -> Client {
+        Client::of(&self.cluster.nodes[self.receiver])
+    }
+
+    /// Waits until `done` lists all repositories. The comparison gets to one of them every three seconds.
+    async fn until_all_have(&self, what: &str, done: impl AsyncFn() -> BTreeSet<String>) {
+        let mut lacking = Vec::new();
+        let look = async || {
+            let done = done().await;
+            lacking = Vec::from_iter(self.repos.iter().filter(|repo| !done.contains(*repo)));
+            wait::saw(format!("these have not: {lacking:?}"));
+            lacking.is_empty().then_some(())
+        };
+
+        let count = self.repos.len() as u64;
+        let wait = Wait::new(format!("all repositories have {what}"))
+            .limit(Duration::from_secs(180 + 5 * count))
+            .every(Duration::from_millis(20 * count));
+        if let Err(timed_out) = wait.try_until(look).await {
+            panic!("{timed_out}\n{}", self.describe(lacking[0]).await);
+        }
+    }
+
+    /// Returns what the forge and the cluster know about a repository.
+    async fn describe(&self, repo: &str) -> String {
+        let mut text = format!("--- calls of the forge about {repo}\n");
+        for call in self.forge.calls().iter().filter(|call| repo_of_call(call).as_deref() == Some(repo)) {
+            text +=
+                &format!("{:.1?} ago: {} {} {}\n", call.at.elapsed(), call.code, call.method, call.target);
+        }
+
+        let client = self.client();
+        missing::add_answer(&mut text, &client, &format!("/v1/repos/{}", repo.replace('/', "%2F"))).await;
+        missing::add_answer(&mut text, &client, &format!("/v1/deliveries?repo={repo}")).await;
+        let runs = missing::add_answer(&mut text, &client, &format!("/v1/runs?repo={repo}")).await;
+        let unsuccessful =
+            runs["items"].as_array().into_iter().flatten().filter(|run| run["outcome"] != "succeeded");
+        let ids = Vec::from_iter(unsuccessful.filter_map(|run| run["id"].as_str()));
+        text + &missing::describe(self.cluster, &ids).await
+    }
+
+    /// Returns the cookie of a session.
+    async fn sign_in(&self) -> String {
+        let node = &self.cluster.nodes[self.receiver];
+        let http = reqwest::Client::builder().redirect(Policy::none()).build().unwrap();
+        chaos::until("a link signs in", async || {
+            let made = node.request(Method::POST, "/v1/sign-in-links").json(&json!({})).send().await.ok()?;
+            let link: Value = made.json().await.ok()?;
+            let answer = http.get(node.url() + link["path"].as_str()?).send().await.ok()?;
+            Some(answer.headers().get("set-cookie")?.to_str().ok()?.split(';').next()?.to_owned())
+        })
+        .await
+    }
+
+    /// Returns the repositories whose page of branches has this commit. The API does not list branches.
+    async fn showing_commit(&self, cookie: &str, commit: &str) -> BTreeSet<String> {
+        let client = self.client();
+        let mut showing = BTreeSet::new();
+        for repo in self.repos {
+            let request = client.request(Method::GET, &format!("/branches/{repo}")).header("cookie", cookie);
+            let Ok(answer) = request.send().await else { break };
+            if !answer.text().await.is_ok_and(|page| page.contains(&commit[..7])) {
+                // They are enabled in this order, so asking for the others would only add load.
+                break;
+            }
+            showing.insert(repo.clone());
+        }
+        showing
+    }
+
+    /// Returns the repositories whose refs were asked for since a time.
+    fn listed_since(&self, since: Instant) -> BTreeSet<String> {
+        let calls = self.forge.calls();
+        let lists = calls.iter().filter(|call| call.at >= since && call.target.contains("/pulls"));
+        lists.filter_map(repo_of_call).collect()
+    }
+
+    /// Returns the repositories in which a run of this commit has succeeded on a branch.
+    async fn built(&self, branch: &str, commit: &str) -> BTreeSet<String> {
+        let git_ref = format!("refs/heads/{branch}");
+        let runs = self.client().all("/v1/runs", "").await.unwrap_or_default();
+        let is_wanted = |run: &&Value| {
+            run["git_ref"] == git_ref && run["commit"] == commit && run["outcome"] == "succeeded"
+        };
+        runs.iter().filter(is_wanted).filter_map(|run| Some(run["repo"].as_str()?.to_owned())).collect()
+    }
+}
+
+fn repo_of_call(call: &ApiCall) -> Option<String> {
+    let name = call.target.strip_prefix("/repos/acme/")?.split(['/', '?']).next()?;
+    Some(format!("acme/{name}"))
+}
+
+/// Hands the leadership to random peers, so that leaders change while they enable the repositories.
+async fn force_elections(cluster: &Cluster, random: &mut StdRng) {
+    for _ in 0..random.random_range(1..8) {
+        sleep(Duration::from_millis(random.random_range(0..1000))).await;
+        let node = &cluster.nodes[random.random_range(0..cluster.nodes.len())];
+        let request =
+            node.request(Method::POST, "/v1/cluster/transfer-leader").json(&json!({ "to": node.name }));
+        drop(request.send().await);
+    }
+}
+
+/// Freezes one of the last two peers at a time, often for longer than a proposal waits.
+async fn stall_peers(cluster: &Cluster, random: &mut StdRng) {
+    let running = Vec::from_iter(cluster.running());
+    for _ in 0..random.random_range(1..8) {
+        sleep(Duration::from_millis(random.random_range(0..5000))).await;
+        let node = running[random.random_range(0..running.len())];
+        node.signal(Signal::STOP);
+        sleep(Duration::from_millis(random.random_range(500..6000))).await;
+        node.signal(Signal::CONT);
+    }
 }
 
 fn report(forge: &MockForge, since: Instant, jobs: usize) {
@@ -77,7 +189,9 @@ fn report(forge: &MockForge, since: Instant, jobs: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn newest_commit_of_each_branch_is_built_once() {
-    let repos = std::env::var("TROUPE_REPOS").map_or(10, |text| text.parse().unwrap());
+    let repos: usize = std::env::var("TROUPE_REPOS").map_or(10, |text| text.parse().unwrap());
+    let mut random =
+        std::env::var("TROUPE_SEED").ok().map(|text| StdRng::seed_from_u64(text.parse().unwrap()));
     let mut cluster = Cluster::start_with(&Plan { labels: ", 'linux'", ..Plan::fake(3) }).await;
     let forge = MockForge::github().unwrap();
     let git = PrivateGit::named("acme/app", WORKFLOW, "", "").unwrap();
@@ -89,11 +203,17 @@ async fn newest_commit_of_each_branch_is_built_once() {
         forge.set_head(id, "main", &commits[0]).unwrap();
         id
     }));
+    let names = Vec::from_iter((0..repos).map(|number| format!("acme/app-{number}")));
     let leader = cluster.leader().await;
-    let start = Instant::now();
     let receiver = cluster.others(leader).0;
     connect(&cluster, &forge, receiver).await;
-    until_none_missing("first lists", repos, async || repos - count_listed(&forge, start)).await;
+    if let Some(random) = &mut random {
+        force_elections(&cluster, random).await;
+    }
+    let scene = Scene { cluster: &cluster, forge: &forge, receiver, repos: &names };
+    // A first list builds nothing. So the pushes wait until it is recorded, and not only until the forge has answered.
+    let cookie = scene.sign_in().await;
+    scene.until_all_have("their first list", async || scene.showing_commit(&cookie, &commits[0]).await).await;
 
     // Connecting happens once, so the pushes need not share an hour's calls with it.
     forge.reset_rate_limits();
@@ -106,6 +226,8 @@ async fn newest_commit_of_each_branch_is_built_once() {
     let mut death = None;
     for (at, &(id, branch, commit)) in pushes.iter().enumerate() {
         if at == pushes.len() - repos.div_ceil(2) {
+            // A busy machine may have elected another one. Without an election, the next comparison is minutes away.
+            cluster.let_lead(leader).await;
             cluster.nodes[leader].kill();
             death = Some(Instant::now());
         }
@@ -118,27 +240,30 @@ async fn newest_commit_of_each_branch_is_built_once() {
         }
     }
     forge.set_losing_webhooks(false);
+    if let Some(random) = &mut random {
+        stall_peers(&cluster, random).await;
+    }
 
-    let client = Client::of(&cluster.nodes[receiver]);
-    let all_runs = async || client.all("/v1/runs", "").await.unwrap_or_default();
-    let is_newest = |run: &&Value| run["commit"] == commits[2] && run["outcome"] == "succeeded";
-    until_none_missing("comparisons", repos, async || repos - count_listed(&forge, death.unwrap())).await;
-    until_none_missing("builds", repos, async || {
-        (2 * repos).saturating_sub(all_runs().await.iter().filter(is_newest).count())
-    })
-    .await;
-    let count_green = || {
-        BTreeSet::from_iter(
-            forge
-                .check_runs()
-                .iter()
-                .filter(|check| check.commit == commits[2] && check.conclusion == "success")
-                .map(|check| check.repo_id),
-        )
-        .len()
+    let scene = Scene { cluster: &cluster, forge: &forge, receiver, repos: &names };
+    scene.until_all_have("a comparison by a new leader", async || scene.listed_since(death.unwrap())).await;
+    for branch in ["main", "topic"] {
+        scene
+            .until_all_have(&format!("a build of {branch}"), async || scene.built(branch, &commits[2]).await)
+            .await;
+    }
+    let with_green_check = async || {
+        let checks = forge.check_runs();
+        let green = checks.iter().filter(|check| check.commit == commits[2] && check.conclusion == "success");
+        let green_ids = BTreeSet::from_iter(green.map(|check| check.repo_id));
+        ids.iter()
+            .zip(&names)
+            .filter(|(id, _)| green_ids.contains(id))
+            .map(|(_, name)| name.clone())
+            .collect()
     };
-    until_none_missing("green checks", repos, async || repos - count_green()).await;
-    let runs = all_runs().await;
+    scene.until_all_have("a green check", with_green_check).await;
+
+    let runs = chaos::until("the runs are listed", async || scene.client().all("/v1/runs", "").await).await;
     let different = BTreeSet::from_iter(
         runs.iter().map(|run| json!([run["repo"], run["git_ref"], run["commit"]]).to_string()),
     );
