@@ -19,13 +19,13 @@ const START: u64 = 1000 * DAY;
 const RIGHT: KeyId = KeyId([1; 4]);
 const WRONG: KeyId = KeyId([2; 4]);
 
-fn apply(facts: &mut Facts, command: impl Into<Command>) {
+pub fn apply(facts: &mut Facts, command: impl Into<Command>) {
     let (reply, _) = Arc::make_mut(&mut facts.state).apply(1, &Entry::new(facts.now, command.into()));
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
 }
 
 /// A cluster of voters that is well, and has a recent backup.
-fn well(voters: u64) -> Facts {
+pub fn well(voters: u64) -> Facts {
     let release = domain::Release::OLDEST_SUPPORTED;
     let state = ClusterState {
         cluster: Some(ClusterId(1)),
@@ -71,7 +71,7 @@ fn well(voters: u64) -> Facts {
     facts
 }
 
-fn checkup(facts: &mut Facts, member: usize) -> &mut Checkup {
+pub fn checkup(facts: &mut Facts, member: usize) -> &mut Checkup {
     facts.members[member].checkup.as_mut().unwrap()
 }
 
@@ -125,12 +125,12 @@ fn unsupported_release_is_critical_and_names_the_nodes_that_hold_it() {
     assert_eq!(found(&facts), [wanted]);
 }
 
-fn found(facts: &Facts) -> Vec<String> {
+pub fn found(facts: &Facts) -> Vec<String> {
     let findings = Assessment::from_facts(facts).findings.into_iter();
     findings.map(|(check, it)| format!("{} {check}: {}", it.severity.as_str(), it.problem)).collect()
 }
 
-fn failing_task(name: &str, is_lasting: bool) -> TaskReport {
+pub fn failing_task(name: &str, is_lasting: bool) -> TaskReport {
     TaskReport {
         name: name.to_owned(),
         error: Some((Timestamp(START), "it broke".to_owned())),

@@ -15,4 +15,5 @@ mod openapi;
 mod requests;
 mod routing;
 mod settings_catalog;
+mod stuck_work;
 mod usage;

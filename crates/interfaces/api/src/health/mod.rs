@@ -15,6 +15,7 @@ mod monitor;
 mod node_checks;
 pub mod obstacles;
 mod pool_checks;
+mod stuck_checks;
 mod task_checks;
 mod trace_checks;
 pub(crate) mod work_checks;
@@ -31,10 +32,10 @@ pub(crate) use task_checks::task_reports;
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// The checks of work that a drill leaves undone on purpose.
-const NOT_IN_A_DRILL: [&str; 5] = ["pools", "deliveries", "statuses", "statements", "connections"];
+const NOT_IN_A_DRILL: [&str; 6] = ["pools", "deliveries", "stuck", "statuses", "statements", "connections"];
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 34] = [
+const CHECKS: [(&str, Check); 35] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -58,6 +59,7 @@ const CHECKS: [(&str, Check); 34] = [
     ("images", image_checks::images),
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),
+    ("stuck", stuck_checks::stuck),
     ("statuses", work_checks::statuses),
     ("statements", work_checks::statements),
     ("connections", work_checks::connections),
