@@ -47,22 +47,27 @@ impl Cluster {
     /// Like [`Self::start_with`], in this directory.
     pub async fn start_in(plan: &Plan, dir: tempfile::TempDir) -> Self {
         let mut cluster = Self::create_stopped(plan, dir, Network::unique()).await;
-        (0..plan.size).for_each(|number| cluster.start_node(number));
-        let token = until("a node has written the first token", async || cluster.first_token()).await;
-        cluster.set_token(&token);
-        for number in plan.size..cluster.nodes.len() {
-            cluster.join_worker(number).await;
+        cluster.form().await;
+        cluster
+    }
+
+    /// Starts the nodes of [`Self::create_stopped`] for the first time, and waits until all know a leader and each other.
+    pub async fn form(&mut self) {
+        (0..self.plan.size).for_each(|number| self.start_node(number));
+        let token = until("a node has written the first token", async || self.first_token()).await;
+        self.set_token(&token);
+        for number in self.plan.size..self.nodes.len() {
+            self.join_worker(number).await;
         }
-        cluster.settled().await;
-        cluster.agreed().await;
+        self.settled().await;
+        self.agreed().await;
         // Nodes use a bucket once the cluster knows that all have the same one.
-        for node in cluster.nodes.iter().filter(|_| plan.has_bucket) {
+        for node in self.nodes.iter().filter(|_| self.plan.has_bucket) {
             until(format!("{} uses the bucket", node.name), async || {
                 (node.try_get("/v1/storage").await?["bucket"] == true).then_some(())
             })
             .await;
         }
-        cluster
     }
 
     /// Prepares a cluster without starting its nodes. If the directory already contains data of a cluster,

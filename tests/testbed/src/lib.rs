@@ -10,6 +10,7 @@ pub mod clones;
 pub mod cluster;
 pub mod containers;
 mod dialer;
+pub mod freezer;
 pub mod link_quality;
 pub mod node;
 mod plan;

@@ -46,6 +46,8 @@ pub struct Node {
     pub environment: Vec<(&'static str, OsString)>,
     /// The library preloaded into its process, if `Plan::shim` is set.
     pub shim: Option<Shim>,
+    /// An existing file that takes its stderr. None for its log file.
+    pub stderr: Option<PathBuf>,
     http: reqwest::Client,
     process: Option<Child>,
 }
@@ -64,6 +66,7 @@ impl Node {
             binary: None,
             environment: Vec::new(),
             shim: None,
+            stderr: None,
             http,
             process: None,
         }
@@ -82,6 +85,7 @@ impl Node {
     fn start_with(&mut self, token: Option<&str>) {
         assert!(self.process.is_none(), "{} is already running", self.name);
         let log = File::options().create(true).append(true).open(self.log_file()).unwrap();
+        let stderr = File::options().append(true).open(self.stderr.clone().unwrap_or(self.log_file()));
         let program = self.binary.clone().unwrap_or_else(binary::troupe);
         let is_fake =
             fs::read_to_string(self.config_file()).is_ok_and(|text| text.contains("executor = 'fake'"));
@@ -98,8 +102,8 @@ impl Node {
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .envs(self.shim.iter().flat_map(Shim::environment))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
+            .stdout(log)
+            .stderr(stderr.unwrap())
             .spawn()
             .unwrap();
         self.process = Some(process);

@@ -2,7 +2,7 @@
    files in the directory TROUPE_TEST_KNOBS. Each file holds two 64-bit integers: the requested value, and how often
    it was applied. Files are mapped once and read at each call.
 
-   sync_ms    delay each sync by this many milliseconds
+   sync_ms    delay each sync by this many milliseconds; while it is negative, no sync returns
    clock_ms   set the wall clock ahead by this many milliseconds; the monotonic clocks do not change */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -53,17 +53,26 @@ static int64_t asked(struct knob *knob)
     return value;
 }
 
+static void delay_sync(void)
+{
+    int64_t millis = asked(sync_ms);
+    if (millis > 0)
+        usleep((useconds_t)millis * 1000);
+    while (millis < 0 && __atomic_load_n(&sync_ms->value, __ATOMIC_RELAXED) < 0)
+        usleep(20000);
+}
+
 int fdatasync(int fd)
 {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
-    usleep((useconds_t)asked(sync_ms) * 1000);
+    delay_sync();
     return next(fd);
 }
 
 int fsync(int fd)
 {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
-    usleep((useconds_t)asked(sync_ms) * 1000);
+    delay_sync();
     return next(fd);
 }
 

@@ -69,6 +69,11 @@ impl Shim {
         self.turn(Knob::Sync, longer.as_millis() as i64);
     }
 
+    /// Holds every further sync until the next call of [`Self::sync_takes`].
+    pub fn stall_syncs(&self) {
+        self.turn(Knob::Sync, -1);
+    }
+
     /// Sets the wall clock ahead by this many milliseconds, or back if negative.
     pub fn clock_is_ahead(&self, millis: i64) {
         self.turn(Knob::Clock, millis);

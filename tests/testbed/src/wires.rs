@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -24,13 +24,18 @@ use crate::link_quality::{Fate, Line, LinkQuality};
 /// The sending and the receiving node, by index.
 pub type Pair = (usize, usize);
 
-/// The maximum number of chunks in transit per direction of a connection.
-const UNDER_WAY: usize = 4;
+/// The most bytes in transit per direction of a connection. A limit on chunks would add to the delay of small ones.
+const UNDER_WAY: usize = 256 * 1024;
+/// The most bytes that a link which loses large packets carries in one chunk.
+const SMALL_PACKET: usize = 1400;
 
 /// Which traffic is blocked or degraded.
 #[derive(Debug, Clone, Default)]
 struct Rules {
     cut: Arc<HashSet<Pair>>,
+    /// The node that takes no connections.
+    closed: Option<usize>,
+    loses_large_packets: Arc<HashSet<Pair>>,
     link_quality: Arc<HashMap<Pair, LinkQuality>>,
     processes: Processes,
 }
@@ -95,6 +100,17 @@ impl Wires {
         self.rules.send_modify(|rules| rules.cut = Arc::new(pairs.iter().copied().collect()));
     }
 
+    /// Blocks all connections that others have opened or will open to this peer. Those that it opens work.
+    pub fn close_port(&self, peer: usize) {
+        self.rules.send_modify(|rules| rules.closed = Some(peer));
+    }
+
+    /// Blocks each connection of exactly these pairs at its first chunk of more than 1,400 bytes. TCP would send
+    /// that packet again and again, and nothing behind it would arrive.
+    pub fn lose_large_packets(&self, pairs: &[Pair]) {
+        self.rules.send_modify(|rules| rules.loses_large_packets = Arc::new(pairs.iter().copied().collect()));
+    }
+
     /// Degrades the traffic of exactly these pairs, and restores all others.
     pub fn link_quality(&self, pairs: &[Pair], link_quality: LinkQuality) {
         let of_pairs = pairs.iter().map(|pair| (*pair, link_quality)).collect();
@@ -103,7 +119,9 @@ impl Wires {
 
     /// Restores all traffic and delivers the data that waited.
     pub fn heal(&self) {
-        self.rules.send_modify(|rules| (rules.cut, rules.link_quality) = Default::default());
+        self.rules.send_modify(|rules| {
+            *rules = Rules { processes: Arc::clone(&rules.processes), ..Rules::default() }
+        });
     }
 
     #[must_use]
@@ -144,7 +162,7 @@ async fn carry(near: TcpStream, from: SocketAddr, target: SocketAddr, to: usize,
 }
 
 /// A chunk and its delivery time. An empty chunk marks the end of the stream.
-type Piece = (Instant, Vec<u8>);
+type Piece = (Instant, Vec<u8>, OwnedSemaphorePermit);
 
 /// One direction of a connection.
 #[derive(Clone)]
@@ -162,15 +180,19 @@ impl Way {
         Some(if self.back { (self.to, dialer) } else { (dialer, self.to) })
     }
 
-    async fn is_open(&self, rules: &Rules) -> bool {
-        rules.cut.is_empty() || self.pair(rules).await.is_none_or(|pair| !rules.cut.contains(&pair))
+    async fn is_open(&self, rules: &Rules, bytes: usize) -> bool {
+        let is_among = async |pairs: &HashSet<Pair>| {
+            !pairs.is_empty() && self.pair(rules).await.is_some_and(|pair| pairs.contains(&pair))
+        };
+        let is_lost = bytes > SMALL_PACKET && is_among(&rules.loses_large_packets).await;
+        rules.closed != Some(self.to) && !is_lost && !is_among(&rules.cut).await
     }
 
-    async fn open(&mut self) -> io::Result<()> {
+    async fn open(&mut self, bytes: usize) -> io::Result<()> {
         let mut counted = false;
         loop {
             let rules = self.shared.rules.borrow_and_update().clone();
-            if self.is_open(&rules).await {
+            if self.is_open(&rules, bytes).await {
                 return Ok(());
             }
             if !counted {
@@ -191,19 +213,21 @@ impl Way {
         line.fate(&link_quality, Instant::now(), bytes, &mut self.shared.rng.lock().unwrap())
     }
 
-    async fn take(self, read: &mut OwnedReadHalf, pieces: mpsc::Sender<Piece>) -> io::Result<()> {
+    async fn take(self, read: &mut OwnedReadHalf, pieces: mpsc::UnboundedSender<Piece>) -> io::Result<()> {
         let mut line = Line::new(Instant::now());
+        let window = Arc::new(Semaphore::new(UNDER_WAY));
+        let mut buffer = vec![0; 64 * 1024];
         loop {
-            let mut buffer = vec![0; 64 * 1024];
             let count = read.read(&mut buffer).await?;
-            buffer.truncate(count);
+            let room =
+                Arc::clone(&window).acquire_many_owned(count as u32).await.map_err(io::Error::other)?;
             match self.fate(&mut line, count).await {
                 Fate::Broken => {
                     self.shared.counts.broken.fetch_add(1, Ordering::Relaxed);
                     return Err(io::ErrorKind::ConnectionReset.into());
                 }
                 Fate::At(at) => {
-                    if pieces.send((at, buffer)).await.is_err() || count == 0 {
+                    if pieces.send((at, buffer[..count].to_vec(), room)).is_err() || count == 0 {
                         return Ok(());
                     }
                 }
@@ -211,13 +235,17 @@ impl Way {
         }
     }
 
-    async fn give(mut self, write: &mut OwnedWriteHalf, mut pieces: mpsc::Receiver<Piece>) -> io::Result<()> {
-        while let Some((at, bytes)) = pieces.recv().await {
+    async fn give(
+        mut self,
+        write: &mut OwnedWriteHalf,
+        mut pieces: mpsc::UnboundedReceiver<Piece>,
+    ) -> io::Result<()> {
+        while let Some((at, bytes, _room)) = pieces.recv().await {
             // Even a sleep that is already over waits for the next tick of the timer.
             if at > Instant::now() {
                 tokio::time::sleep_until(at).await;
             }
-            self.open().await?;
+            self.open(bytes.len()).await?;
             if bytes.is_empty() {
                 return write.shutdown().await;
             }
@@ -227,7 +255,7 @@ impl Way {
     }
 
     async fn pump(self, mut read: OwnedReadHalf, mut write: OwnedWriteHalf) -> io::Result<()> {
-        let (sender, receiver) = mpsc::channel(UNDER_WAY);
+        let (sender, receiver) = mpsc::unbounded_channel();
         let take = self.clone().take(&mut read, sender);
         let give = self.give(&mut write, receiver);
         let done = tokio::try_join!(take, give);
