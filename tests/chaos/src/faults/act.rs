@@ -45,7 +45,8 @@ pub async fn act(world: &World, fault: &Planned) {
         Class::Engine => engine(world, fault, began).await,
         Class::Split | Class::CutLeader | Class::OneWay | Class::CutAll => cut(world, fault).await,
         Class::SlowLinks | Class::LossyLinks => link_quality(world, fault).await,
-        Class::SlowDisk => slow_disk(world, fault).await,
+        Class::LargePackets => large_packets(world, fault).await,
+        Class::SlowDisk | Class::StalledDisk => slow_disk(world, fault).await,
         Class::FullDisk => full_disk(world, fault).await,
         Class::Clock | Class::FarClock => clock(world, fault).await,
         Class::FlippedByte => output::flipped_byte(world, fault).await,
@@ -222,6 +223,7 @@ fn pairs(world: &World, fault: &Planned) -> (Vec<usize>, Vec<Pair>) {
     match fault.class {
         Class::Split => between(&minority, true, true),
         Class::CutLeader => between(&[world.leader()], true, true),
+        Class::LargePackets => between(&[some_node(world, fault)], true, true),
         Class::OneWay => {
             let there = fault.strength < 0.5;
             between(&[some_node(world, fault)], there, !there)
@@ -246,6 +248,20 @@ async fn cut(world: &World, fault: &Planned) -> Done {
     cluster.wires().cut(&[]);
     let effect = cluster.wires().done().held - before.held;
     Done { nodes, words: format!("cut {pairs:?}, data was held back {effect} times"), effect }
+}
+
+async fn large_packets(world: &World, fault: &Planned) -> Done {
+    let (nodes, pairs) = pairs(world, fault);
+    let before = {
+        let cluster = world.cluster.lock().await;
+        cluster.wires().lose_large_packets(&pairs);
+        cluster.wires().done()
+    };
+    world.rest(fault.lasts).await;
+    let cluster = world.cluster.lock().await;
+    cluster.wires().lose_large_packets(&[]);
+    let effect = cluster.wires().done().held - before.held;
+    Done { nodes, words: format!("{effect} connections were held at a large packet"), effect }
 }
 
 async fn link_quality(world: &World, fault: &Planned) -> Done {
@@ -291,11 +307,17 @@ async fn slow_disk(world: &World, fault: &Planned) -> Done {
     let shim = world.cluster.lock().await.nodes[number].shim.clone();
     let Some(shim) = shim else { return Done { nodes: vec![number], words: String::new(), effect: 0 } };
     let before = shim.syncs();
-    shim.sync_takes(longer);
+    let words = if fault.class == Class::StalledDisk {
+        shim.stall_syncs();
+        "were held".to_owned()
+    } else {
+        shim.sync_takes(longer);
+        format!("took {longer:?} longer")
+    };
     world.rest(fault.lasts).await;
     shim.sync_takes(Duration::ZERO);
     let effect = shim.syncs() - before;
-    Done { nodes: vec![number], words: format!("{effect} syncs took {longer:?} longer"), effect }
+    Done { nodes: vec![number], words: format!("{effect} syncs {words}"), effect }
 }
 
 async fn full_disk(world: &World, fault: &Planned) -> Done {

@@ -49,8 +49,12 @@ pub enum Class {
     SlowLinks,
     /// Make all links stall, and break connections.
     LossyLinks,
+    /// Let the links of one node lose packets of more than 1,400 bytes.
+    LargePackets,
     /// Make the syncs of one node's disk slow.
     SlowDisk,
+    /// Let no sync of one node's disk return.
+    StalledDisk,
     /// Fill the disk of one node, completely or nearly.
     FullDisk,
     /// Move the wall clock of one node by less than the nodes notice, and set it right later.
@@ -88,7 +92,7 @@ impl Lane {
 }
 
 impl Class {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::Kill,
         Self::KillLeader,
         Self::KillAll,
@@ -103,7 +107,9 @@ impl Class {
         Self::CutAll,
         Self::SlowLinks,
         Self::LossyLinks,
+        Self::LargePackets,
         Self::SlowDisk,
+        Self::StalledDisk,
         Self::FullDisk,
         Self::Clock,
         Self::FarClock,
@@ -134,8 +140,10 @@ impl Class {
             | Self::OneWay
             | Self::CutAll
             | Self::SlowLinks
-            | Self::LossyLinks => Lane::Network,
+            | Self::LossyLinks
+            | Self::LargePackets => Lane::Network,
             Self::SlowDisk
+            | Self::StalledDisk
             | Self::FullDisk
             | Self::Clock
             | Self::FarClock
@@ -162,7 +170,9 @@ impl Class {
             Self::CutAll => "cut_all",
             Self::SlowLinks => "slow_links",
             Self::LossyLinks => "lossy_links",
+            Self::LargePackets => "large_packets",
             Self::SlowDisk => "slow_disk",
+            Self::StalledDisk => "stalled_disk",
             Self::FullDisk => "full_disk",
             Self::Clock => "clock",
             Self::FarClock => "far_clock",
@@ -181,7 +191,9 @@ impl Class {
             Self::Kill | Self::KillLeader | Self::Freeze => 800..13_000,
             Self::KillAll | Self::Restart | Self::ShortenedLog => 200..3_000,
             Self::Engine => 500..3_000,
-            Self::Split | Self::CutLeader | Self::OneWay => 1_500..13_000,
+            Self::Split | Self::CutLeader | Self::OneWay | Self::LargePackets | Self::StalledDisk => {
+                1_500..13_000
+            }
             Self::CutAll => 1_000..6_000,
             Self::SlowLinks | Self::LossyLinks | Self::SlowDisk => 3_000..9_000,
             Self::FullDisk => 2_000..8_000,
