@@ -10,6 +10,7 @@
 # Environment:
 #   TROUPE_KILLS   how many processes the part `kills` kills (default 1000)
 #   TROUPE_SEEDS   how many seeds the randomized parts try; some try a multiple of it (default 1000)
+#   TROUPE_TEST_MINUTES   how long the builds of the part `heavy-builds` go on (default 20)
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -22,6 +23,8 @@ source scripts/lib/target.sh
 readonly PARTS=(
     "rest           the suites that .ci/run leaves out, and its simulations with more seeds"
     "alerts         the alert rules in Prometheus, until they fire"
+    "hangs          parts that hang, each on a leader, a follower and a worker, with its alert; prints a table"
+    "heavy-builds   20 minutes of builds that saturate processors and disk, without a false alarm"
     "slow           the tests that no suite has, because they repeat a shorter one or measure"
     "worker         what jobs do, on a worker"
     "agent          what jobs do, through the agent and an sshd"
@@ -75,6 +78,22 @@ run_the_rest() {
     TROUPE_SIM_SEEDS=1000 scripts/test.sh --quick -E 'package(rules) and test(/^simulation::random_/)' || status=1
     TROUPE_SIM_SEEDS=400 scripts/test.sh --quick -E 'package(rules) and test(/^(scheduling|simulation::fleet)::/)' || status=1
     return "$status"
+}
+
+# Each test writes its row of the table, also if a check fails.
+run_hangs() {
+    local rows=${CARGO_TARGET_DIR:-target}/tmp/hangs status=0
+    rm -rf "$rows"
+    TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^hangs::/)' || status=1
+    echo '| fault | hits | named after | worked around after | alert | result | finding |'
+    echo '|---|---|---|---|---|---|---|'
+    cat "$rows"/*.md || status=1
+    return "$status"
+}
+
+run_heavy_builds() {
+    TROUPE_TEST_MINUTES=${TROUPE_TEST_MINUTES:-20} scripts/test.sh --ignore-default-filter --success-output final \
+        -E 'package(chaos) and test(/^saturation::heavy_builds_/)'
 }
 
 run_on_worker() {
@@ -151,7 +170,9 @@ run_part() {
     case $1 in
     rest) run_the_rest ;;
     alerts) TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)' ;;
-    slow) scripts/test.sh --ignore-default-filter -E 'not default()' ;;
+    slow) scripts/test.sh --ignore-default-filter -E 'not default() and not (package(chaos) and test(/^hangs::/))' ;;
+    hangs) run_hangs ;;
+    heavy-builds) run_heavy_builds ;;
     worker) run_on_worker ;;
     shortcuts) compare_shortcuts ;;
     releases) compare_releases ;;

@@ -42,6 +42,23 @@ list_skips() {
         tests/chaos/tests/copies.rs::copy_goes_to_another_node_if_its_receiver_is_destroyed \
         tests/chaos/tests/copies.rs::draining_node_gives_its_only_copies_away \
         tests/chaos/tests/event_stream.rs::stream_resumes_at_a_node_that_is_behind \
+        tests/chaos/tests/hangs.rs::closed_port_leader \
+        tests/chaos/tests/hangs.rs::closed_port_follower \
+        tests/chaos/tests/hangs.rs::one_way_cut_leader \
+        tests/chaos/tests/hangs.rs::one_way_cut_follower \
+        tests/chaos/tests/hangs.rs::one_way_cut_worker \
+        tests/chaos/tests/hangs.rs::cut_off_follower \
+        tests/chaos/tests/hangs.rs::lost_large_packets_leader \
+        tests/chaos/tests/hangs.rs::lost_large_packets_follower \
+        tests/chaos/tests/hangs.rs::lost_large_packets_worker \
+        tests/chaos/tests/hangs.rs::round_trip_of_170_ms_leader \
+        tests/chaos/tests/hangs.rs::round_trip_of_170_ms_follower \
+        tests/chaos/tests/hangs.rs::round_trip_of_300_ms_leader \
+        tests/chaos/tests/hangs.rs::round_trip_of_300_ms_follower \
+        tests/chaos/tests/hangs.rs::round_trip_of_300_ms_worker \
+        tests/chaos/tests/hangs.rs::round_trip_of_600_ms_leader \
+        tests/chaos/tests/hangs.rs::round_trip_of_600_ms_follower \
+        tests/chaos/tests/hangs.rs::follower_that_gets_no_entries_stops_accepting_a_revoked_token \
         tests/chaos/tests/health.rs::nodes_that_cannot_reach_each_other_have_no_leader \
         tests/chaos/tests/members.rs::removed_node_deletes_its_containers_and_networks \
         tests/chaos/tests/partitions.rs::frozen_leader_is_replaced_and_returns_as_a_follower \

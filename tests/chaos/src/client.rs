@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fixtures::wait::saw;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 
@@ -73,6 +74,14 @@ impl Client {
     /// Returns the node's assessment of the cluster's health, or `None` if there is no answer.
     pub async fn health(&self) -> Option<Value> {
         self.get("/v1/health").await.map(|(_, health)| health)
+    }
+
+    /// Returns the status of `/readyz`, or `None` if there is no answer.
+    pub async fn readiness(&self) -> Option<StatusCode> {
+        let answer = self.request(Method::GET, "/readyz").send().await.ok()?;
+        let status = answer.status();
+        saw(format_args!("/readyz at {}: {status} {}", self.url, answer.text().await.unwrap_or_default()));
+        Some(status)
     }
 
     pub async fn metrics(&self) -> Option<String> {

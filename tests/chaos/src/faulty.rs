@@ -37,6 +37,11 @@ fn build() -> PathBuf {
     PathBuf::from(text.lines().last().expect("a path"))
 }
 
+/// Lets [`inject`] reach a node that has not started yet. Its binary must have faults, as that of the tests' build has.
+pub fn enable(node: &mut Node) {
+    node.environment.push(("TROUPE_TEST_FAULT", format!("@{}", node.dir.join(FILE).display()).into()));
+}
+
 /// Replaces the faults of a node, with immediate effect.
 pub fn inject(node: &Node, faults: &str) {
     // Write to another file and rename it, so that the node never reads a partial file.

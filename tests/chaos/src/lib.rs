@@ -15,6 +15,7 @@ pub mod filler;
 pub mod follower;
 pub mod gather;
 pub mod golden;
+pub mod hangs;
 pub mod history;
 pub mod languages;
 pub mod losses;
@@ -38,7 +39,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use fixtures::wait::until;
 pub use testbed::{
-    addresses, binary, clones, cluster, containers, link_quality, node, now_nanos, shim, small_disk, wires,
+    addresses, binary, clones, cluster, containers, freezer, link_quality, node, now_nanos, shim, small_disk,
+    wires,
 };
 
 #[must_use]

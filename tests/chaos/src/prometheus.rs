@@ -7,7 +7,7 @@ use std::time::Duration;
 use fixtures::wait::{Wait, saw};
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, text};
 use crate::node::Node;
 use crate::until;
 
@@ -32,11 +32,28 @@ impl Drop for Prometheus {
 impl Prometheus {
     #[must_use]
     pub fn start(cluster: &Cluster) -> Self {
+        Self::with_rules(cluster, RULES)
+    }
+
+    /// Like [`Self::start`], but an alert that has a delay fires after five seconds.
+    #[must_use]
+    pub fn impatient(cluster: &Cluster) -> Self {
+        let shorten = |line: &str| match line.split_once("for: ") {
+            Some((indent, _)) if indent.trim().is_empty() => format!("{indent}for: 5s\n"),
+            _ => format!("{line}\n"),
+        };
+        let rules = cluster.dir.path().join("alerts.yml");
+        fs::write(&rules, String::from_iter(fs::read_to_string(RULES).unwrap().lines().map(shorten)))
+            .unwrap();
+        Self::with_rules(cluster, text(&rules))
+    }
+
+    fn with_rules(cluster: &Cluster, rules: &str) -> Self {
         let targets: Vec<_> = cluster.nodes.iter().map(Node::metrics).collect();
         let config = cluster.dir.path().join("prometheus.yml");
         let text = format!(
             "global: {{ scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s }}\n\
-             rule_files: ['{RULES}']\n\
+             rule_files: ['{rules}']\n\
              scrape_configs: [{{ job_name: troupe, static_configs: [{{ targets: {targets:?} }}] }}]\n"
         );
         fs::write(&config, text).unwrap();
@@ -55,12 +72,22 @@ impl Prometheus {
         Self { process, url: format!("http://{address}/api/v1/query") }
     }
 
-    async fn query(&self, query: &str) -> Option<Vec<f64>> {
+    async fn samples(&self, query: &str) -> Option<Vec<Value>> {
         let answer = reqwest::Client::new().get(&self.url).query(&[("query", query)]).send().await.ok()?;
         let answer: Value = answer.json().await.ok()?;
         saw(&answer);
+        answer["data"]["result"].as_array().cloned()
+    }
+
+    /// Returns the labels of each alert that fires.
+    pub async fn firing(&self) -> Option<Vec<Value>> {
+        let samples = self.samples("ALERTS{alertstate='firing'}").await?;
+        Some(samples.iter().map(|sample| sample["metric"].clone()).collect())
+    }
+
+    async fn query(&self, query: &str) -> Option<Vec<f64>> {
         let value = |sample: &Value| sample["value"][1].as_str()?.parse().ok();
-        Some(answer["data"]["result"].as_array()?.iter().filter_map(value).collect())
+        Some(self.samples(query).await?.iter().filter_map(value).collect())
     }
 
     /// Waits until a query has this many values, and returns them in any order.

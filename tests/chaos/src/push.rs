@@ -83,9 +83,20 @@ impl Webhook {
 
 /// Registers the server's repository and waits until every node knows it.
 pub async fn register(cluster: &Cluster, server: &GitServer) {
-    let body = json!({ "clone_url": server.url(), "webhook_secret": SECRET });
-    let request = cluster.nodes[0].request(Method::PUT, "/v1/repos/demo").json(&body);
-    assert_eq!(request.send().await.unwrap().status(), StatusCode::CREATED);
+    register_url(cluster, &server.url()).await;
+}
+
+/// Like [`register`], for a server that the nodes reach at this URL.
+pub async fn register_url(cluster: &Cluster, url: &str) {
+    let body = json!({ "clone_url": url, "webhook_secret": SECRET });
+    until("the repository is registered", async || {
+        let request = cluster.nodes[0].request(Method::PUT, "/v1/repos/demo").json(&body);
+        let status = request.send().await.unwrap().status();
+        // A busy machine may cause an election.
+        assert!(status.is_success() || status == StatusCode::SERVICE_UNAVAILABLE, "{status}");
+        status.is_success().then_some(())
+    })
+    .await;
     for node in &cluster.nodes {
         node.get("/v1/repos/demo").await;
     }

@@ -23,6 +23,7 @@ mod failover;
 mod fillers;
 mod golden;
 mod hand_over;
+mod hangs;
 mod health;
 mod losses;
 mod lost_webhooks;

@@ -1,16 +1,23 @@
-//! Saturates the bulk links from the leader to both followers. Raft's heartbeats use separate connections, so
-//! no node may start an election. Prints the measured times, but asserts only that there was no election.
+//! Saturates the bulk links between the peers, or their processors and their disk. Neither is a fault, so no node may
+//! start an election. Prints the measured times, but asserts none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
 use chaos::node::Node;
+use chaos::push::{Webhook, register, run_of};
+use chaos::until;
+use fixtures::GitServer;
+use fixtures::wait::Wait;
+use futures::future::join_all;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 /// Size of the file that is fetched repeatedly.
 const BYTES: usize = 256 << 20;
@@ -121,4 +128,97 @@ async fn saturated_bulk_links_cause_no_election() {
     }
     assert_eq!(node.metric("troupe_raft_term").await, Some(term), "a node started an election");
     assert_eq!(cluster.leader().await, leader);
+}
+
+/// Keeps every processor busy for half a minute, and meanwhile writes and syncs large and small files.
+const HEAVY_BUILD: &str = "for _ in $(seq $(nproc)); do (while :; do :; done) & done
+    (while :; do dd if=/dev/zero of=large bs=1M count=256 conv=fsync 2>/dev/null; done) &
+    (while :; do dd if=/dev/zero of=small bs=4k count=1 conv=fsync 2>/dev/null; done) &
+    sleep 30";
+const LIGHT_WORKFLOW: &str = "on: push\njobs: {build: {runs-on: linux, steps: [{run: 'true'}]}}\n";
+const WEBHOOK_PAUSE: Duration = Duration::from_secs(5);
+/// GitHub gives up on a webhook after this time.
+const WEBHOOK_LIMIT: Duration = Duration::from_secs(10);
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+
+async fn succeeds(node: &Node, run: &str) {
+    let has_ended =
+        async || node.try_get(&format!("/v1/runs/{run}")).await.filter(|run| run["outcome"].is_string());
+    let ended = Wait::long(format!("run {run} has ended")).every(LOOK_PAUSE).until(has_ended).await;
+    assert_eq!(ended["outcome"], "succeeded", "{ended}");
+}
+
+/// Runs one heavy build after another on this node, and returns their number.
+async fn build_until(end: Instant, node: &Node) -> usize {
+    let mut builds = 0;
+    while Instant::now() < end {
+        succeeds(node, &node.submit(&json!({ "script": HEAVY_BUILD, "labels": [node.name] })).await).await;
+        builds += 1;
+    }
+    builds
+}
+
+/// Sends each webhook once, to the peers in turn. Returns the deliveries, and how long each answer took.
+async fn push_until(end: Instant, cluster: &Cluster, git: &GitServer) -> Vec<(String, Duration)> {
+    let mut deliveries = Vec::new();
+    for node in cluster.nodes.iter().cycle().take_while(|_| Instant::now() < end) {
+        let commit =
+            tokio::task::block_in_place(|| git.commit("file", &deliveries.len().to_string())).unwrap();
+        let webhook = Webhook::push(&commit, &commit);
+        let sent = Instant::now();
+        let answer = tokio::time::timeout(WEBHOOK_LIMIT, webhook.accepted(node)).await;
+        deliveries.push((answer.expect("a forge would have given up on the webhook"), sent.elapsed()));
+        sleep(WEBHOOK_PAUSE).await;
+    }
+    deliveries
+}
+
+async fn stays_fit_until(end: Instant, node: &Node, term: f64) {
+    let client = Client::of(node);
+    while Instant::now() < end {
+        assert_eq!(node.metric("troupe_raft_term").await, Some(term), "{} has seen an election", node.name);
+        let ready = client.get("/readyz").await;
+        assert!(matches!(ready, Some((StatusCode::OK, _))), "{} is not ready: {ready:?}", node.name);
+        assert_eq!(node.metric("troupe_node_fit").await, Some(1.0), "{} is unfit", node.name);
+        sleep(LOOK_PAUSE).await;
+    }
+}
+
+/// `TROUPE_TEST_MINUTES` says how long the builds go on. The default is one minute.
+#[tokio::test(flavor = "multi_thread")]
+async fn heavy_builds_raise_no_false_alarm() {
+    let minutes = std::env::var("TROUPE_TEST_MINUTES").map_or(1, |minutes| minutes.parse().unwrap());
+    // The system's temporary directory may be in memory, where a sync costs nothing.
+    let within = Some(env!("CARGO_TARGET_TMPDIR").into());
+    let cluster = Cluster::start_with(&Plan { within, propose_timeout_ms: None, ..Plan::docker(3) }).await;
+    let git = GitServer::start(LIGHT_WORKFLOW).unwrap();
+    register(&cluster, &git).await;
+    for node in &cluster.nodes {
+        cluster.runs_job_on(&node.name).await;
+        node.health_with("The cluster is well; 1 more voter may fail").await;
+    }
+    let term = until("all peers are in one term", async || {
+        let terms = join_all(cluster.nodes.iter().map(|node| node.metric("troupe_raft_term"))).await;
+        terms[0].filter(|_| terms.iter().all(|term| *term == terms[0]))
+    })
+    .await;
+
+    let end = Instant::now() + Duration::from_secs(60 * minutes);
+    let (builds, deliveries, _) = tokio::join!(
+        join_all(cluster.nodes.iter().map(|node| build_until(end, node))),
+        push_until(end, &cluster, &git),
+        join_all(cluster.nodes.iter().map(|node| stays_fit_until(end, node, term))),
+    );
+
+    for (delivery, _) in &deliveries {
+        succeeds(&cluster.nodes[0], &run_of(&cluster.nodes[0], delivery).await).await;
+    }
+    for node in &cluster.nodes {
+        assert_eq!(node.metric("troupe_raft_term").await, Some(term), "{} has seen an election", node.name);
+    }
+    let slowest = deliveries.iter().map(|(_, took)| took).max().unwrap();
+    println!(
+        "{minutes} min: {builds:?} heavy builds, {} webhooks, the slowest in {slowest:.1?}",
+        deliveries.len()
+    );
 }
