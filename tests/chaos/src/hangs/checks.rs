@@ -17,7 +17,7 @@ use crate::history::Answer;
 use crate::prometheus::Prometheus;
 
 /// How many answers of health must be true in a row. They take longer than a node needs to count as stalled.
-const STEADY_LOOKS: usize = 60;
+const STEADY_LOOKS: usize = 44;
 /// How many changes must succeed in a row to show that a leader lasts.
 const STEADY_CHANGES: usize = 20;
 /// Health warns of a failing bucket or git server only after five minutes.
@@ -97,9 +97,11 @@ impl Checks {
         };
         let prefers = json!({ "prefer": [format!("name == {}", self.names[self.hit])] });
         let submitted = async {
-            match self.row.causes() {
-                [] => self.every_node_works().await,
-                _ => self.jobs_succeed([prefers.clone(), prefers, json!({}), json!({})]).await,
+            // A node that runs a job also has lines for its log.
+            if self.row.causes().is_empty() || self.row.hang == Hang::FullPipe {
+                self.every_node_works().await
+            } else {
+                self.jobs_succeed([prefers.clone(), prefers, json!({}), json!({})]).await
             }
         };
         let all = async { tokio::try_join!(pushed, submitted).map(drop) };

@@ -84,8 +84,6 @@ impl Row {
             (Hang::SilentGitServer, _) => &[("deliveries", &["demo"]), ("tasks", &["demo"])],
             (_, Role::Worker) => &[SILENT_WORKER, NO_CHANGES],
             (Hang::RoundTrip(_), _) => &[FAR],
-            // The others go on hearing it.
-            (Hang::ClosedPort, Role::Leader) => &[CLOSED, NO_CHANGES],
             (Hang::Starved, _) => &[SILENT, NO_CHANGES, BEHIND, FAR],
             (Hang::ClosedPort | Hang::OneWayCut | Hang::CutOff | Hang::LostLargePackets, _) => {
                 &[CLOSED, NO_CHANGES, BEHIND, SILENT]
