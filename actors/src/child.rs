@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use faults::Point;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use tokio::task::AbortHandle;
@@ -151,7 +152,13 @@ impl Actor for Task {
         (work, stop): Self::Arguments,
     ) -> Result<TaskState, ActorProcessingErr> {
         let tracker = TaskTracker::new();
-        let running = tracker.spawn(work);
+        let running = tracker.spawn(async {
+            tokio::select! {
+                biased;
+                ended = work => ended,
+                never = faults::poll_faults_at(Point::Tasks) => match never {},
+            }
+        });
         let abort = running.abort_handle();
 
         // A second task waits for the first, so that it can report a panic too.

@@ -27,6 +27,8 @@ pub enum Obstacle {
         /// Whether the node cannot even end its running jobs.
         is_hung: bool,
     },
+    /// An actor of a worker has stalled or keeps failing. Holds the problem. Since release 0.6.
+    Actor(String),
 }
 
 impl fmt::Display for Obstacle {
@@ -38,6 +40,7 @@ impl fmt::Display for Obstacle {
             }
             Self::Firewall(why) => write!(f, "it cannot set the firewall rules for jobs: {why}"),
             Self::Driver(why) => f.write_str(why),
+            Self::Actor(problem) => write!(f, "an actor is failing: {problem}"),
             Self::Leftovers(folders) => write!(f, "its host cannot delete what jobs have left in {folders}"),
             Self::Stalled { proof, .. } => {
                 write!(f, "it cannot {}", Task::from_name(proof).map_or("work", |task| task.rules().action))
@@ -65,7 +68,7 @@ impl Obstacle {
     fn is_known_in(&self, release: Release) -> bool {
         match self {
             Self::Leftovers(_) => release.has(Capability::TaskReports),
-            Self::Stalled { .. } => release.has(Capability::Proofs),
+            Self::Stalled { .. } | Self::Actor(_) => release.has(Capability::Proofs),
             _ => true,
         }
     }
@@ -79,6 +82,7 @@ impl Obstacle {
             Self::Stalled { proof, .. } => {
                 Task::from_name(proof).map_or("read the log of that node", |task| task.rules().advice)
             }
+            Self::Actor(_) => "read the log of that node",
             Self::Driver(_) => {
                 "check that its machine is on, can be reached and has free disk space; `troupe driver test` on the node tries it"
             }

@@ -6,19 +6,22 @@
 //! lasts longer here than there. If the machine stalls, attempts end too late. The clock is compared with the
 //! time that the leader sends with each lease. Stalls show as sleeps that take too long.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::tasks::{Task, TaskBoard};
 use metrics::gauge;
 use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{CLOCK_LAG, LEASE_MARGIN, STALL};
 
 /// Length of each sleep that is measured to detect stalls.
 const PROBE_SLEEP: Duration = Duration::from_millis(50);
+/// A try of the proof of processor time takes half a second, unless the process has to wait for a processor.
+const SLEEPS_PER_PROOF: u32 = 10;
 /// A measured stall loses half of its weight in this time.
 pub const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Clocks are compared over at least this time. Over a shorter time, network delay would hide the difference.
@@ -141,19 +144,20 @@ fn lag(first: ClockReading, last: ClockReading) -> f64 {
     if here > 0.0 { (there / here - 1.0).max(0.0) } else { 0.0 }
 }
 
-/// Measures how long this process stalls, for example because the machine was suspended.
-pub(super) async fn measure_stalls(
-    margin: Margin,
-    stop: CancellationToken,
-) -> Result<(), ActorProcessingErr> {
+/// Measures how long this process stalls, for example because the machine was suspended. The same sleeps prove
+/// that it gets processor time.
+pub(super) async fn measure_stalls(margin: Margin, tasks: TaskBoard) -> Result<(), ActorProcessingErr> {
     loop {
-        let began = Instant::now();
-        if stop.run_until_cancelled(tokio::time::sleep(PROBE_SLEEP)).await.is_none() {
-            return Ok(());
-        }
+        let sleeps = async {
+            for _ in 0..SLEEPS_PER_PROOF {
+                let began = Instant::now();
+                tokio::time::sleep(PROBE_SLEEP).await;
 
-        let now = Instant::now();
-        let late = now.duration_since(began).saturating_sub(PROBE_SLEEP);
-        margin.record_stall(late, now);
+                let now = Instant::now();
+                margin.record_stall(now.duration_since(began).saturating_sub(PROBE_SLEEP), now);
+            }
+            Ok::<(), Infallible>(())
+        };
+        tasks.prove(Task::ProcessorProof, sleeps).await;
     }
 }

@@ -41,7 +41,10 @@ pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowS
     let gateway = gateway.clone();
     vec![
         // Measures how long this process stalls, so that the lease's margin can grow to match.
-        task(runners, "stalls", |runners, stop| margin::measure_stalls(runners.context.margin, stop)),
+        task(runners, "stalls", |runners, stop| {
+            let tasks = runners.context.tasks().clone();
+            until_stopped(stop, margin::measure_stalls(runners.context.margin, tasks))
+        }),
         // Passes pauses and cancels from the replicated state to the runners.
         task(runners, "heed", state_watcher::run),
         // Registers the node, and renews its lease.

@@ -17,7 +17,7 @@ fn overdue_proof_is_reported_only_to_peers_that_can_read_it() {
     let stalled = || Obstacle::Stalled { proof: "sync_proof".to_owned(), is_hung: true };
     let fitness = Fitness::default().with_check(move || Some(stalled()));
 
-    assert_eq!(fitness.obstacles()[0].to_string(), "it cannot sync its disk");
+    assert_eq!(fitness.obstacles()[0].to_string(), "it cannot sync to disk");
     assert!(fitness.is_hung());
     assert_eq!(fitness.report(Release::FIFTH), []);
     assert_eq!(fitness.report(Release::SIXTH), [stalled()]);

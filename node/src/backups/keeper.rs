@@ -39,7 +39,7 @@ pub(crate) struct Keeper {
     is_chosen: bool,
     folder: LocalFolder,
     schedule: Schedule,
-    /// `None` until the first try since the node's start. Till then, a failure that is on record stands.
+    /// Until the first try since the node's start, the result that was on record. `None` until that is read.
     last_try: Option<Result<(), BackupFailure>>,
     bucket: Option<BackupBucket>,
 }
@@ -108,11 +108,11 @@ impl Keeper {
         }
     }
 
-    async fn read_folder(&self, cluster: ClusterId) -> BackupFolder {
-        let failure = match &self.last_try {
-            Some(result) => result.clone().err(),
-            None => self.records.on_record(CopyLocation::Node(self.records.node)).failure,
-        };
+    async fn read_folder(&mut self, cluster: ClusterId) -> BackupFolder {
+        // Read the record only once. Later it may hold a failure to list the folder, which ends with the next listing.
+        let on_record = || self.records.on_record(CopyLocation::Node(self.records.node)).failure;
+        let failure = self.last_try.get_or_insert_with(|| on_record().map_or(Ok(()), Err)).clone().err();
+
         let path = self.folder.path.display().to_string();
         match self.folder.list(cluster).await {
             Ok(files) => BackupFolder { path, files, failure },

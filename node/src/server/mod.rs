@@ -217,6 +217,7 @@ impl Server {
         };
         let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
         let monitor = health.clone();
+        let hub_health = health.clone();
         let longest_wait = HEALTH_PAUSE + raft_timings(config).hand_over_timeout();
         services.root.add(services.child("health", move || monitor.clone().run()).with_timer(longest_wait));
         let peer = wiring::local_peer(config, &storage, &notify)?;
@@ -254,6 +255,7 @@ impl Server {
         let gateway = actors.gateway().clone();
         let settings = config.settings_for_workers();
         let hub = Hub::new(HubParts {
+            stall: Box::new(move || hub_health.stall()),
             store: store.clone(),
             gateway,
             identity,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use actors::fitness::{Fitness, Obstacle};
-use actors::health::StatusBoard;
+use actors::health::{ActorProblem, StatusBoard};
 use api::health::obstacles::{self, SharedFaults};
 use containers::eviction::DiskSpace;
 use domain::NodeId;
@@ -96,11 +96,7 @@ impl Worker {
             boot,
             name,
             http_addr,
-            fitness: obstacles::add_proofs(
-                disk_fitness(&config),
-                process.board.clone(),
-                SharedFaults::default(),
-            ),
+            fitness: fitness(&config, &process),
             access,
             tasks: process.board.clone(),
             services: services.clone(),
@@ -156,6 +152,18 @@ fn dismissal(status: &LinkStatus) -> Error {
         LinkStatus::Copy(notice) => Error::Copy { notice: notice.clone(), right: "worker" },
         _ => Error::WorkerRemoved,
     }
+}
+
+/// Includes the worker's actors, because its peer learns of them in no other way.
+fn fitness(config: &Config, process: &Process) -> Fitness {
+    let actors = process.services.root.board().clone();
+    let fitness = obstacles::add_proofs(disk_fitness(config), process.board.clone(), SharedFaults::default());
+
+    fitness.with_check(move || {
+        // One failure is mended within a moment.
+        let problem = actors.worst_problem().filter(|problem| !matches!(problem, ActorProblem::Down { .. }));
+        problem.map(|problem| Obstacle::Actor(problem.to_string()))
+    })
 }
 
 fn disk_fitness(config: &Config) -> Fitness {

@@ -321,3 +321,53 @@ impl Drop for Events {
         let _ = self.process.wait();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_loop_of_a_peer_and_a_worker_is_restarted_after_a_panic() {
+    let tools = tempfile::tempdir().unwrap();
+    let cluster = cluster(Plan { workers: 1, ..Plan::fake(1) }, tools.path()).await;
+    let peer = &cluster.nodes[0];
+    let worker = &cluster.nodes[1];
+
+    let loops = [(peer, &["backups", "health", "hub", "certificate"][..]), (worker, &["uplink", "renewal"])];
+    for (node, names) in loops {
+        inject(node, "panic:tasks");
+        for name in names {
+            until(format!("{name} was restarted"), async || {
+                (restarts(node, name).await? > 0.0).then_some(())
+            })
+            .await;
+        }
+        inject(node, "");
+    }
+
+    cluster.runs_job_on(&worker.name).await;
+    peer.health_with("The cluster is well").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_shows_its_tree_and_feeds_the_watchdog() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("notify");
+    let systemd = tokio::net::UnixDatagram::bind(&socket).unwrap();
+
+    let environment = vec![("NOTIFY_SOCKET", socket.into()), ("WATCHDOG_USEC", "4000000".into())];
+    let cluster = Cluster::start_with(&Plan { environment, ..Plan::fake(1) }).await;
+    let node = &cluster.nodes[0];
+
+    let mut message = [0; 64];
+    let length =
+        until("the node has sent a sign of life", async || systemd.try_recv(&mut message).ok()).await;
+    assert_eq!(&message[..length], b"WATCHDOG=1\n");
+
+    let progress = "troupe_actor_progress_timestamp_seconds{actor=\"scheduler\"}";
+    until("the scheduler has made progress", async || (node.metric(progress).await? > 0.0).then_some(()))
+        .await;
+    assert!(node.metric("troupe_actor_mailbox_messages{actor=\"scheduler\"}").await.is_some());
+
+    let tree = node.cli(&["node", "actors"]).expect_success();
+    let below_queue = tree.lines().skip_while(|line| !line.starts_with("queue ")).skip(1);
+    let mut children = below_queue.take_while(|line| line.starts_with("  "));
+    assert!(children.any(|line| line.starts_with("  scheduler ")), "{tree}");
+    assert!(tree.lines().any(|line| line.starts_with("health ")), "{tree}");
+}

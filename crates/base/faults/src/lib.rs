@@ -32,6 +32,8 @@ pub enum Point {
     Heart,
     Runners,
     Reaper,
+    /// Every supervised task.
+    Tasks,
     /// The start of an attempt's runner.
     Life,
     /// The attempt's directories exist. This and the following variants are the stages of an attempt.
@@ -152,7 +154,7 @@ mod planted {
     /// How often an idle actor checks for injected faults.
     const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-    const POINTS: [(&str, Point); 24] = [
+    const POINTS: [(&str, Point); 25] = [
         ("sessions", Point::Sessions),
         ("bulk", Point::Bulk),
         ("queue", Point::Queue),
@@ -167,6 +169,7 @@ mod planted {
         ("heart", Point::Heart),
         ("runners", Point::Runners),
         ("reaper", Point::Reaper),
+        ("tasks", Point::Tasks),
         ("life", Point::Life),
         ("prepared", Point::Prepared),
         ("pulled", Point::Pulled),

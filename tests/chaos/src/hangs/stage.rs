@@ -197,7 +197,9 @@ fn needs_wires(hang: Hang) -> bool {
 fn plan(hang: Hang) -> Plan {
     let base = if hang == Hang::FrozenEngine { Plan::docker(PEERS) } else { Plan::fake(PEERS) };
     let shim = matches!(hang, Hang::StalledSyncs | Hang::SlowSyncs(_));
-    Plan { workers: 1, propose_timeout_ms: None, wires: needs_wires(hang), shim, ..base }
+    // A change waits for up to two syncs. No cluster can hide that from a client whose time is shorter.
+    let propose_timeout_ms = matches!(hang, Hang::SlowSyncs(5..)).then_some(30_000);
+    Plan { workers: 1, propose_timeout_ms, wires: needs_wires(hang), shim, ..base }
 }
 
 /// Returns the socket of the engine that the other nodes use.

@@ -53,6 +53,7 @@ const SILENT: Cause = ("nodes", &["no answer from", "NODE"]);
 const NO_CHANGES: Cause = ("progress", &["NODE cannot make changes"]);
 const BEHIND: Cause = ("progress", &["NODE cannot keep up"]);
 const CLOSED: Cause = ("links", &["NODE takes no connections"]);
+const STARVED: Cause = ("progress", &["NODE cannot get enough processor time"]);
 const FAR: Cause = ("links", &["round trip", "NODE"]);
 const SILENT_WORKER: Cause = ("workers", &["NODE"]);
 
@@ -70,7 +71,7 @@ impl Row {
             (Hang::SlowSyncs(_) | Hang::RoundTrip(..=LONGEST_ROUND_TRIP), _) => &[],
             (Hang::StalledSyncs, _) => &[("progress", &["NODE cannot sync"]), ("workers", &["NODE", "sync"])],
             (Hang::FrozenEngine, _) => {
-                &[("progress", &["NODE cannot reach its container engine"]), ("workers", &["NODE", "engine"])]
+                &[("progress", &["NODE cannot reach the container engine"]), ("workers", &["NODE", "engine"])]
             }
             (Hang::NoDescriptors, _) => {
                 &[("progress", &["NODE cannot open files"]), ("workers", &["NODE", "open files"])]
@@ -82,9 +83,10 @@ impl Row {
             (Hang::SilentBucket, Role::All) => &[("tasks", &["bucket"]), ("copies", &["bucket"])],
             (Hang::SilentBucket, _) => &[("tasks", &["NODE", "bucket"])],
             (Hang::SilentGitServer, _) => &[("deliveries", &["demo"]), ("tasks", &["demo"])],
+            (Hang::Starved, Role::Worker) => &[STARVED, SILENT_WORKER],
             (_, Role::Worker) => &[SILENT_WORKER, NO_CHANGES],
             (Hang::RoundTrip(_), _) => &[FAR],
-            (Hang::Starved, _) => &[SILENT, NO_CHANGES, BEHIND, FAR],
+            (Hang::Starved, _) => &[STARVED, SILENT, NO_CHANGES, BEHIND, FAR],
             (Hang::ClosedPort | Hang::OneWayCut | Hang::CutOff | Hang::LostLargePackets, _) => {
                 &[CLOSED, NO_CHANGES, BEHIND, SILENT]
             }
@@ -144,9 +146,9 @@ mod tests {
         let is_named = |check: &str, problem: &str| {
             row.cause_in(&json!({ "findings": [{ "check": check, "problem": problem }] }), "n3").is_some()
         };
-        assert!(is_named("progress", "n3 cannot sync its disk"));
-        assert!(!is_named("progress", "n1 cannot sync its disk, says n3"));
+        assert!(is_named("progress", "n3 cannot sync to disk"));
+        assert!(!is_named("progress", "n1 cannot sync to disk, says n3"));
         assert!(!is_named("progress", "n3 cannot open files"));
-        assert!(!is_named("nodes", "n3 cannot sync its disk"));
+        assert!(!is_named("nodes", "n3 cannot sync to disk"));
     }
 }

@@ -122,8 +122,13 @@ tasks! {
         "open files",
         "raise the limit of open files on that node, and look for a client that leaks connections",
     ),
-    SyncProof => proof("sync_proof", "sync its disk", "check the disk of node.data_dir on that node"),
-    EngineProof => proof("engine_proof", "reach its container engine", "check Docker on that node, or restart it"),
+    ProcessorProof => proof(
+        "processor_proof",
+        "get enough processor time",
+        "check the load and the swapping on that machine, and any limit on the node's processor time",
+    ),
+    SyncProof => proof("sync_proof", "sync to disk", "check the disk of node.data_dir on that node"),
+    EngineProof => proof("engine_proof", "reach the container engine", "check Docker on that node, or restart it"),
     ChangeProof => proof(
         "change_proof",
         "make changes",

@@ -27,8 +27,9 @@ pub(super) fn unfit_to_lead(facts: &Facts) -> BTreeSet<NodeId> {
     let is_unfit = |member: &&MemberFacts| {
         let Some(checkup) = &member.checkup else { return false };
         let lacks_key = checkup.obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
-        let has_own_fault =
-            member.overdue_proofs().any(|proof| matches!(proof, Task::FileProof | Task::SyncProof));
+        let has_own_fault = member
+            .overdue_proofs()
+            .any(|proof| matches!(proof, Task::FileProof | Task::ProcessorProof | Task::SyncProof));
         let unreached = checkup.link_faults.iter().filter(|(to, _)| voters.contains(to)).count();
         let lacks_majority = voters.len() - unreached <= voters.len() / 2;
 

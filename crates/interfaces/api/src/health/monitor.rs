@@ -175,6 +175,13 @@ impl Monitor {
         self.obstacles().into_iter().find(|obstacle| !is_excused(obstacle))
     }
 
+    /// Returns an overdue proof that other peers do not share, and that keeps this one from serving workers.
+    pub fn stall(&self) -> Option<Obstacle> {
+        let shared = self.own.shared_faults.borrow().clone();
+        let is_own = |proof| proof != Task::EngineProof && !shared.contains(&proof);
+        self.obstacles().into_iter().find(|obstacle| obstacle.proof().is_some_and(is_own))
+    }
+
     /// Returns the problems that currently prevent this node from taking work.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         self.own.fitness.obstacles()

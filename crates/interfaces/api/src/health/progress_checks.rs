@@ -15,7 +15,7 @@ use super::task_checks::{finding, task_reports};
 /// A sync that takes this long is worth a notice.
 const SLOW_SYNC_MILLIS: u64 = 1000;
 /// The proofs that all peers can fail for one reason, such as a slow disk that they share.
-const SHARED_PROOFS: [Task; 3] = [Task::SyncProof, Task::EngineProof, Task::ApplyProof];
+const SHARED_PROOFS: [Task; 4] = [Task::ProcessorProof, Task::SyncProof, Task::EngineProof, Task::ApplyProof];
 
 fn proof_of(report: &TaskReport) -> Option<Task> {
     Task::from_name(&report.name).filter(|task| task.rules().visibility == Visibility::Proof)

@@ -15,6 +15,7 @@ use super::node_checks::running_without_lease;
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
+const SLOW_EXPANSION: u64 = 12_000;
 /// How long blobs may be under-replicated before the notice becomes a warning. Copying new blobs, or the
 /// blobs of a lost node, takes some time.
 const MAX_COPY_DELAY: u64 = 10 * MINUTE;
@@ -70,7 +71,7 @@ pub(super) fn deliveries(facts: &Facts) -> Vec<Finding> {
         state.pending_deliveries.iter().filter_map(|(id, ())| Some((id, state.deliveries.get(id)?)));
     let stuck: Vec<_> = pending.filter(|(_, it)| age(facts, it.accepted_at) > MAX_DELIVERY_AGE).collect();
     let Some((id, oldest)) = stuck.iter().min_by_key(|(_, delivery)| delivery.accepted_at) else {
-        return Vec::from_iter(deferred_deliveries(facts));
+        return deferred_deliveries(facts).into_iter().chain(slow_deliveries(facts)).collect();
     };
     let reason = match &oldest.state {
         DeliveryState::Pending { reason, .. } if !reason.is_empty() => format!(": {reason}"),
@@ -102,6 +103,27 @@ fn deferred_deliveries(facts: &Facts) -> Option<Finding> {
     let repos = repositories(facts, deferred.iter().map(|(_, delivery, _)| delivery.repo));
     let problem = format!("deliveries for {repos} wait after an error ({}): {reason}", deferred.len());
     Some(Finding::new(Notice, problem, format!("see why with `troupe delivery {id}`")))
+}
+
+/// Names the deliveries whose try takes long. Only time tells a silent git server from a large first fetch.
+fn slow_deliveries(facts: &Facts) -> Option<Finding> {
+    let slow = Vec::from_iter(facts.state.pending_deliveries.iter().filter_map(|(id, ())| {
+        let delivery = facts.state.deliveries.get(id)?;
+        let DeliveryState::Expanding { since, .. } = delivery.state else { return None };
+        (age(facts, since) >= SLOW_EXPANSION).then_some((since, id, delivery.repo))
+    }));
+
+    let (since, id, _) = slow.iter().min()?;
+    let repos = repositories(facts, slow.iter().map(|(.., repo)| *repo));
+    let problem = format!(
+        "deliveries for {repos} still wait for their workflows ({}); the first fetch began {}",
+        slow.len(),
+        relative(since.0, facts.now.0)
+    );
+    let advice = format!(
+        "wait if the repository is large; otherwise check its git server, and see `troupe delivery {id}`"
+    );
+    Some(Finding::new(Notice, problem, advice))
 }
 
 fn advice_for_refusal(state: &ClusterState, repo: RepoId) -> String {

@@ -52,11 +52,14 @@ impl Hub {
         }
     }
 
+    /// A stalled peer lets all its workers go, because it would hold up their results.
     fn forget_gone_workers(&self) {
+        let has_stalled = (self.parts.stall)().is_some();
         let mut workers = self.workers.lock();
         let state = self.parts.store.state();
-        let gone =
-            workers.extract_if(.., |id, worker| !state.is_worker(*id) || Arc::strong_count(worker) == 1);
+        let gone = workers.extract_if(.., |id, worker| {
+            has_stalled || !state.is_worker(*id) || Arc::strong_count(worker) == 1
+        });
         gone.for_each(|(_, worker)| worker.closed.cancel());
     }
 
@@ -123,6 +126,9 @@ impl Hub {
             || !self.holds(|state| state.is_worker(id)).await.map_err(other)?
         {
             return Err(LinkRefusal::Removed);
+        }
+        if let Some(stall) = (self.parts.stall)() {
+            return Err(LinkRefusal::Unavailable(format!("this peer takes no workers: {stall}")));
         }
         if let Purpose::Sources(request) = purpose {
             if !self.holds(|state| reads::source_of(state, id, request).is_some()).await.map_err(other)? {

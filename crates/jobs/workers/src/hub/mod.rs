@@ -52,6 +52,8 @@ pub struct HubParts {
     pub mirrors: git::Mirrors,
     /// See [`crate::protocol::Welcome`].
     pub settings: String,
+    /// Says why workers are better off with another peer, if they are.
+    pub stall: Box<dyn Fn() -> Option<Obstacle> + Send + Sync>,
     pub serve_http: Box<dyn Fn(Link) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 

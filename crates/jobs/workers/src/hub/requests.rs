@@ -122,6 +122,7 @@ impl Hub {
             Obstacle::Driver(why) => Obstacle::Driver(line(why)),
             Obstacle::Leftovers(folders) => Obstacle::Leftovers(line(folders)),
             Obstacle::Stalled { proof, is_hung } => Obstacle::Stalled { proof: line(proof), is_hung },
+            Obstacle::Actor(problem) => Obstacle::Actor(line(problem)),
             other => other,
         };
         *worker.obstacles.lock() = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();
