@@ -57,7 +57,7 @@ impl Facts {
     }
 
     /// Returns how many more voters can fail before the cluster loses its quorum.
-    fn tolerated_failures(&self) -> usize {
+    pub(super) fn tolerated_failures(&self) -> usize {
         let shared = self.shared_faults();
         // A voter needs no container engine.
         let is_stalled = |member: &MemberFacts| {
@@ -120,15 +120,6 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    pub fn from_facts(facts: &Facts) -> Self {
-        let by_check =
-            super::CHECKS.map(|(name, check)| check(facts).into_iter().map(move |found| (name, found)));
-        let mut findings: Vec<_> = by_check.into_iter().flatten().collect();
-        findings.retain(|(check, _)| !(facts.state.is_drill() && super::NOT_IN_A_DRILL.contains(check)));
-        findings.sort_by_key(|(_, finding)| finding.severity);
-        Self { tolerated_failures: facts.tolerated_failures(), findings }
-    }
-
     /// Returns the warnings and critical findings, without the notices.
     pub fn problems(&self) -> impl Iterator<Item = &(&'static str, Finding)> {
         self.findings.iter().filter(|(_, finding)| finding.severity != Severity::Notice)

@@ -24,7 +24,7 @@ pub(crate) mod work_checks;
 mod worker_checks;
 
 pub use assessment::Severity;
-use assessment::{Facts, Finding};
+use assessment::{Assessment, Facts, Finding};
 pub(crate) use backup_checks::last_backup_at;
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
@@ -76,3 +76,13 @@ const CHECKS: [(&str, Check); 37] = [
     ("history", keep_checks::history),
     ("restore", keep_checks::restore),
 ];
+
+impl Assessment {
+    pub fn from_facts(facts: &Facts) -> Self {
+        let by_check = CHECKS.map(|(name, check)| check(facts).into_iter().map(move |found| (name, found)));
+        let mut findings: Vec<_> = by_check.into_iter().flatten().collect();
+        findings.retain(|(check, _)| !(facts.state.is_drill() && NOT_IN_A_DRILL.contains(check)));
+        findings.sort_by_key(|(_, finding)| finding.severity);
+        Self { tolerated_failures: facts.tolerated_failures(), findings }
+    }
+}
