@@ -36,6 +36,25 @@ const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest timeout for a request that the member answers only after a sync.
 const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(16);
 
+/// One open connection to each voter, for the next vote or hand-over. Openraft creates a new client for each of
+/// these, and a new link takes three more round trips. Clones share the connections.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SpareConnections(Arc<Mutex<BTreeMap<u64, Connection>>>);
+
+impl SpareConnections {
+    pub(crate) fn put(&self, target: u64, connection: Connection) {
+        self.0.lock().insert(target, connection);
+    }
+
+    pub(crate) fn retain(&self, is_needed: impl Fn(u64) -> bool) {
+        self.0.lock().retain(|target, _| is_needed(*target));
+    }
+
+    fn take(&self, target: u64) -> Option<Connection> {
+        self.0.lock().remove(&target)
+    }
+}
+
 /// Creates openraft's clients for the other nodes.
 #[derive(Debug)]
 pub struct Network {
@@ -45,6 +64,7 @@ pub struct Network {
     losses: Arc<AtomicU64>,
     /// See [`Network::mute_switch`].
     is_muted: Arc<AtomicBool>,
+    spares: SpareConnections,
     peers: BTreeMap<u64, Arc<Peer>>,
 }
 
@@ -52,9 +72,6 @@ pub struct Network {
 #[derive(Debug)]
 struct Peer {
     address: NodeAddress,
-    /// The connection of the last vote request, unless a request is using it. Openraft creates a new client
-    /// for each vote, and a new link takes three more round trips.
-    votes: Mutex<Option<Connection>>,
     acknowledged: AcknowledgedEntry,
 }
 
@@ -65,6 +82,7 @@ impl Network {
             quarantine,
             losses: Arc::default(),
             is_muted: Arc::default(),
+            spares: SpareConnections::default(),
             peers: BTreeMap::new(),
         }
     }
@@ -72,6 +90,10 @@ impl Network {
     /// Returns the shared counter of times that a member had lost entries after acknowledging them.
     pub(crate) fn losses(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.losses)
+    }
+
+    pub(crate) fn spares(&self) -> SpareConnections {
+        self.spares.clone()
     }
 
     /// Returns the switch that stops all heartbeats and entries of this node, so that the others elect a leader.
@@ -84,12 +106,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &NodeAddress) -> Client {
-        // A node that has moved gets a new `Peer`, because the vote connection goes to the old address.
         let peer = match self.peers.get(&target) {
             Some(peer) if peer.address == *node => Arc::clone(peer),
             _ => Arc::new(Peer {
                 address: node.clone(),
-                votes: Mutex::default(),
                 acknowledged: AcknowledgedEntry::new(node.clone(), self.losses()),
             }),
         };
@@ -103,6 +123,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             peer,
             quarantine: self.quarantine.clone(),
             is_muted: self.mute_switch(),
+            spares: self.spares(),
         }
     }
 }
@@ -117,6 +138,7 @@ pub struct Client {
     peer: Arc<Peer>,
     quarantine: Quarantine,
     is_muted: Arc<AtomicBool>,
+    spares: SpareConnections,
 }
 
 fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
@@ -147,16 +169,16 @@ impl Client {
             return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
         }
 
-        let kept = self.peer.votes.lock().take();
-        let mut connection = kept.unwrap_or_else(|| {
-            Connection::new(self.connector.clone(), self.target, self.peer.address.clone())
-        });
+        expect_response!(self.call_on_spare(&into_request(rpc)).await, Response::Vote)
+    }
 
-        let answer = connection.call(&into_request(rpc), MAX_SYNC_TIMEOUT).await;
-        if answer.is_ok() {
-            *self.peer.votes.lock() = Some(connection);
-        }
-        expect_response!(answer, Response::Vote)
+    async fn call_on_spare(&self, request: &Request) -> Result<Response, CallError> {
+        let new = || Connection::new(self.connector.clone(), self.target, self.peer.address.clone());
+        let mut connection = self.spares.take(self.target).unwrap_or_else(new);
+
+        let response = connection.call(request, MAX_SYNC_TIMEOUT).await?;
+        self.spares.put(self.target, connection);
+        Ok(response)
     }
 
     /// Sends entries, and adapts the timeout of the next ones. A retry brings newer entries that need a sync of
@@ -239,9 +261,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = Request::TransferLeader(request);
-        let result = self.replication.call(&request, self.connector.connect_timeout).await;
-        expect_response!(result, Response::TransferLeader)
+        expect_response!(
+            self.call_on_spare(&Request::TransferLeader(request)).await,
+            Response::TransferLeader
+        )
     }
 
     async fn full_snapshot(

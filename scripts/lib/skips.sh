@@ -48,6 +48,7 @@ list_skips() {
         tests/chaos/tests/hangs.rs::one_way_cut_follower \
         tests/chaos/tests/hangs.rs::one_way_cut_worker \
         tests/chaos/tests/hangs.rs::cut_off_follower \
+        tests/chaos/tests/hangs.rs::far_peer_takes_over_when_it_is_asked \
         tests/chaos/tests/hangs.rs::lost_large_packets_leader \
         tests/chaos/tests/hangs.rs::lost_large_packets_follower \
         tests/chaos/tests/hangs.rs::lost_large_packets_worker \

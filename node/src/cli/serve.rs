@@ -13,8 +13,8 @@ use crate::config::{Config, Role};
 use crate::server::{Error, OWN_PROGRAM, RunningNode, Server, Worker};
 use crate::{headroom, log_queue, logging, open_files, telemetry, watchdog};
 
-/// How long a node that has failed may take to stop. What has made it fail may also hold up its stop.
-const STOP_AFTER_FAILURE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may take to stop, which a disk that hangs can hold up. systemd allows 30 seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificates and keys.
 pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
@@ -94,12 +94,8 @@ async fn supervise(
         server.end_attempts().await;
     }
 
-    let Some(error) = failed else {
-        server.stop().await;
-        return Ok(());
-    };
-    if tokio::time::timeout(STOP_AFTER_FAILURE_TIMEOUT, server.stop()).await.is_err() {
-        tracing::warn!("timed out stopping; ending the process anyway");
+    if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
+        tracing::warn!("timed out stopping, perhaps because a disk hangs; ending the process anyway");
     }
-    Err(error.into())
+    failed.map_or(Ok(()), |error| Err(error.into()))
 }

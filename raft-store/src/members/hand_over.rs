@@ -60,8 +60,8 @@ impl Members {
         let target =
             successor(&observed, &self.rules).ok_or_else(|| refused("no other voter is fit to lead"))?;
 
-        // A hand-over needs a new link. Without one, the others may still hear this node on the old links, and
-        // would never elect a leader.
+        // The request may not arrive although heartbeats do, because it uses another link. The others would then
+        // never elect a leader.
         let handed_over = self.hand_over(Some(NodeId(target))).await;
         if handed_over.is_err() && observed.voters().len() >= MIN_FAULT_TOLERANT_VOTERS {
             self.fall_silent().await;

@@ -125,6 +125,7 @@ pub(crate) async fn run(members: Arc<Members>) {
             _ = rounds.tick() => {
                 let targets = members.link_targets();
                 members.links.keep_only(&targets);
+                members.spares.retain(|id| targets.contains_key(&id));
                 for (id, address) in targets.into_iter().filter(|(id, _)| under_test.insert(*id)) {
                     tests.push(members.test_link(id, address));
                 }
@@ -160,7 +161,11 @@ impl Members {
 
     /// Returns `id`.
     async fn test_link(&self, id: u64, address: NodeAddress) -> u64 {
-        let tested = self.exchange_test_messages(id, address).await;
+        let mut connection = Connection::new(self.connector.clone(), id, address);
+        let tested = self.exchange_test_messages(id, &mut connection).await;
+        if tested.is_ok() {
+            self.spares.put(id, connection);
+        }
 
         self.links.update(id, |link| {
             link.passed_at = link.passed_at.max(tested.is_ok().then(Instant::now));
@@ -169,9 +174,8 @@ impl Members {
         id
     }
 
-    async fn exchange_test_messages(&self, id: u64, address: NodeAddress) -> io::Result<()> {
+    async fn exchange_test_messages(&self, id: u64, connection: &mut Connection) -> io::Result<()> {
         let limit = self.connector.connect_timeout;
-        let mut connection = Connection::new(self.connector.clone(), id, address);
         connection.connect().await?;
 
         // Every release answers this request without waiting for Raft or for its disk.

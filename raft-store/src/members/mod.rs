@@ -67,6 +67,7 @@ pub(crate) use timekeeper::run as keep_time;
 
 use crate::clock::ClusterClock;
 use crate::connection::Connector;
+use crate::network::SpareConnections;
 use crate::options::Timings;
 use crate::state_machine::{RaftHandle, View};
 use crate::status::Leadership;
@@ -89,6 +90,7 @@ pub(crate) struct Members {
     pub leader_contact: watch::Receiver<Instant>,
     pub leader_links: elections::LeaderLinks,
     pub links: Links,
+    pub spares: SpareConnections,
     /// How long the last proof of a sync took.
     pub sync_time: Mutex<Duration>,
     /// While this is set, this node sends neither heartbeats nor entries.

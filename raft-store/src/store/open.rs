@@ -77,6 +77,7 @@ impl Store {
         let network = Network::new(connector.clone(), quarantine.clone());
         let losses = network.losses();
         let is_muted = network.mute_switch();
+        let spares = network.spares();
         let raft_config = config(timings, options.compaction)?;
         let raft = Raft::new(me, Arc::new(raft_config), network, log.clone(), machine)
             .await
@@ -134,6 +135,7 @@ impl Store {
             links: members::Links::default(),
             sync_time: Mutex::default(),
             is_muted,
+            spares,
             removed: watch::Sender::new(None),
             observations: Mutex::default(),
             confirmed_callers: tokio::sync::Mutex::default(),

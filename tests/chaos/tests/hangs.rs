@@ -1,10 +1,12 @@
 //! Parts that hang: one test for each fault and role. docs/internals/chaos.md says what each must show.
 
 use std::path::Path;
+use std::time::Duration;
 
 use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
 use chaos::hangs::{Hang, Role, Row, long_text, run};
+use chaos::link_quality::LinkQuality;
 use chaos::push::register;
 use chaos::until;
 use fixtures::GitServer;
@@ -125,4 +127,16 @@ async fn follower_that_gets_no_entries_stops_accepting_a_revoked_token() {
     })
     .await;
     until("it is ready again", async || (behind.readiness().await? == StatusCode::OK).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn far_peer_takes_over_when_it_is_asked() {
+    let cluster = Cluster::start_with(&Plan { wires: true, propose_timeout_ms: None, ..Plan::fake(3) }).await;
+    cluster.let_lead(0).await;
+
+    let far = LinkQuality { delay: Duration::from_millis(100), ..LinkQuality::default() };
+    cluster.wires().link_quality(&[(0, 2), (2, 0), (1, 2), (2, 1)], far);
+
+    cluster.let_lead(2).await;
+    assert_eq!(cluster.leader().await, 2);
 }

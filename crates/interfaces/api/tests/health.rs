@@ -562,6 +562,11 @@ fn voters_that_are_all_slow_still_count() {
     assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 0);
 
     fail_proof(&mut facts, 2, "sync_proof", false);
+    assert_eq!(Assessment::from_facts(&facts).tolerated_failures, 0, "no sync of n1 has ended");
+
+    let mut slow = checkup(&mut facts, 0).tasks.to_vec();
+    slow[0].succeeded_at = Some(facts.now);
+    checkup(&mut facts, 0).tasks = slow.into();
     let assessment = Assessment::from_facts(&facts);
     assert_eq!(assessment.tolerated_failures, 1);
     assert!(!assessment.is_well());
@@ -583,4 +588,20 @@ fn voter_with_faulty_links_counts_as_one_failure() {
         "the round trip between n1 and n4 takes 610 ms, which is too long",
     ];
     assert_eq!(problems_of(&facts, "links"), expected);
+}
+
+#[test]
+fn majority_of_stalled_disks_is_critical_and_explains_their_silence() {
+    let mut facts = well(3);
+    for member in [1, 2] {
+        fail_proof(&mut facts, member, "sync_proof", true);
+    }
+    facts.members[2].answers = false;
+
+    assert_eq!(Assessment::from_facts(&facts).summary(true), "The cluster is unwell, and accepts no changes");
+    assert_eq!(
+        problems_of(&facts, "quorum"),
+        ["no majority can store a change, because syncs do not end on n2 and n3"]
+    );
+    assert!(problems_of(&facts, "nodes").is_empty());
 }

@@ -30,7 +30,8 @@ pub mod event_file {
 }
 
 pub mod gh_runs {
-    pub use crate::gh::runs::{FIELDS, describe_run, job_number, run_of_job_number, status};
+    pub use crate::gh::runs::{FIELDS, describe_run, job_number, status};
+    pub use crate::reference::run_of_job_number;
 }
 
 pub mod help {

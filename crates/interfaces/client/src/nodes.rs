@@ -66,7 +66,7 @@ async fn list_actors(client: &Client, json: bool) -> Result<u8, Failure> {
         return Ok(0);
     }
 
-    let columns = ["name", "type", "state", "age", "restarts", "waiting", "progress", "last error"];
+    let columns = ["name", "type", "state", "age", "restarts", "waiting", "last progress", "last error"];
     let actors = actors.parse()?.items;
     table::print(&columns, ActorView::tree(&actors).into_iter().map(actor_row))?;
     Ok(0)

@@ -6,8 +6,6 @@ use std::str::FromStr;
 use api_model::Problem;
 use domain::{JobId, ParseIdError, RepoName, RunId, RunKey};
 
-use super::gh::runs::run_of_job_number;
-
 const ID_LENGTH: usize = 26;
 pub const NEWEST: &str = "newest";
 
@@ -202,4 +200,12 @@ fn is_run_id_prefix(text: &str) -> bool {
 /// Parses an attempt number. Attempts are numbered from 1.
 pub fn attempt(text: &str) -> Result<u16, Error> {
     text.parse().ok().filter(|number| *number > 0).ok_or(Error::Attempt)
+}
+
+/// A job's number, as the spellings of `gh` print it, begins with its run's number times this.
+pub(crate) const JOB_NUMBERS_PER_RUN: u64 = 1_000_000_000;
+
+/// Returns the run's number in a job's number.
+pub fn run_of_job_number(text: &str) -> Option<u64> {
+    Some(text.parse::<u64>().ok()? / JOB_NUMBERS_PER_RUN).filter(|run| *run > 0)
 }

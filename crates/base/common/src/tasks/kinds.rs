@@ -125,7 +125,7 @@ tasks! {
     ProcessorProof => proof(
         "processor_proof",
         "get enough processor time",
-        "check the load and the swapping on that machine, and any limit on the node's processor time",
+        "unless that machine was suspended, check its load, its swapping, and any limit on the node's processor time",
     ),
     SyncProof => proof("sync_proof", "sync to disk", "check the disk of node.data_dir on that node"),
     EngineProof => proof("engine_proof", "reach the container engine", "check Docker on that node, or restart it"),

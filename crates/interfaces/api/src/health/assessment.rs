@@ -61,7 +61,8 @@ impl Facts {
         let shared = self.shared_faults();
         // A voter needs no container engine.
         let is_stalled = |member: &MemberFacts| {
-            member.overdue_proofs().any(|proof| proof != Task::EngineProof && !shared.contains(&proof))
+            let is_only_slow = |proof| shared.contains(&proof) && !member.stands_still_in(proof);
+            member.overdue_proofs().any(|proof| proof != Task::EngineProof && !is_only_slow(proof))
         };
         let works =
             |member: &&MemberFacts| member.stores_entries() && !self.is_behind(member) && !is_stalled(member);
@@ -132,8 +133,9 @@ impl Assessment {
     /// Summarizes the assessment in one sentence, without a final full stop.
     pub fn summary(&self, has_leader: bool) -> String {
         let state = if self.is_well() { "well" } else { "unwell" };
+        let has_quorum = has_leader && self.findings.iter().all(|(check, _)| *check != "quorum");
         match self.tolerated_failures {
-            _ if !has_leader => format!("The cluster is {state}, and accepts no changes"),
+            _ if !has_quorum => format!("The cluster is {state}, and accepts no changes"),
             0 => format!("The cluster is {state}; no more voters may fail"),
             1 => format!("The cluster is {state}; 1 more voter may fail"),
             more => format!("The cluster is {state}; {more} more voters may fail"),

@@ -31,7 +31,16 @@ pub(super) fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Findin
 
 pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
     if facts.has_leader {
-        return Vec::new();
+        let stalled = finding_for(&facts.disks_that_stop_changes(), |nodes| {
+            let problem = format!("no majority can store a change, because syncs do not end on {nodes}");
+            Finding::new(Critical, problem, "check the disk of node.data_dir there")
+        });
+        return Vec::from_iter(stalled);
+    }
+    if let Some((leader, _)) = checkups(facts).find(|(_, checkup)| checkup.leads) {
+        let problem = format!("this node has no leader, although a majority follows {}", leader.name);
+        let advice = "use another peer, and check this node's disk and the links to its cluster port";
+        return vec![Finding::new(Critical, problem, advice)];
     }
     if facts.state.cluster.is_none() {
         let advice = "start as many nodes as cluster.bootstrap_expect says, and check cluster.seeds";
@@ -62,11 +71,14 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         let advice = format!("{} says: {}", member.name, member.refusal.as_ref()?);
         Some(Finding::new(Warning, problem, advice).with_nodes(&[&member.name]))
     });
-    let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
+    let is_silent = |member: &MemberFacts| {
+        !member.answers && member.refusal.is_none() && !facts.explains_silence_of(member)
+    };
+    let silent = finding_for(&names(facts, is_silent), |nodes| {
         let advice = if facts.has_moved && !facts.has_leader {
             "start the node, and check its cluster.advertise and cluster.seeds"
         } else {
-            "start the node, or check its log, its clock, its Docker engine and the links to its cluster port; if it is gone for \
+            "start the node, or check its log, its disk, its clock, its Docker engine and the links to its cluster port; if it is gone for \
              good, use `troupe cluster remove`"
         };
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
@@ -75,7 +87,7 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         Finding::new(
             Warning,
             format!("no lease, and so no jobs, on {nodes}"),
-            "check the node's log and its Docker engine",
+            "check the node's log, its disk and its Docker engine",
         )
     });
     refusing.chain(silent).chain(lost).collect()

@@ -30,6 +30,13 @@ impl MemberFacts {
         self.reports().filter(|report| report.is_lasting).filter_map(proof_of)
     }
 
+    /// Returns whether a proof is overdue, and not just slow: no try has ended since it was last renewed.
+    pub(super) fn stands_still_in(&self, proof: Task) -> bool {
+        let stands_still =
+            |report: &TaskReport| report.is_lasting && report.succeeded_at <= report.failing_since;
+        self.reports().any(|report| report.name == proof.rules().name && stands_still(report))
+    }
+
     fn is_late_with(&self, proof: Task) -> bool {
         self.reports().any(|report| report.failing_since.is_some() && report.name == proof.rules().name)
     }
@@ -47,11 +54,29 @@ impl Facts {
         SHARED_PROOFS.into_iter().filter(|proof| has_majority && is_shared(proof)).collect()
     }
 
-    /// Lists the faulty links between members that answer, as caller, target and fault.
+    /// Returns the voters whose disks stand still, if the others are no majority.
+    pub(super) fn disks_that_stop_changes(&self) -> Vec<&str> {
+        let voters = || self.members.iter().filter(|member| member.votes);
+        let stalled = Vec::from_iter(voters().filter(|member| member.stands_still_in(Task::SyncProof)));
+
+        let has_majority = voters().count() - stalled.len() > voters().count() / 2;
+        stalled.into_iter().filter(|_| !has_majority).map(|member| member.name.as_str()).collect()
+    }
+
+    /// Returns whether a member runs, and the checks of this file say why the leader does not hear it.
+    pub(super) fn explains_silence_of(&self, member: &MemberFacts) -> bool {
+        let is_closed = |(_, target, fault): (_, &MemberFacts, &LinkFault)| {
+            target.id == member.id && matches!(fault, LinkFault::Broken(_))
+        };
+        member.stands_still_in(Task::SyncProof) || self.link_faults().any(is_closed)
+    }
+
+    /// Lists the faulty links between members that run, as caller, target and fault.
     fn link_faults(&self) -> impl Iterator<Item = (&MemberFacts, &MemberFacts, &LinkFault)> {
-        let answering = |id: NodeId| self.members.iter().find(|member| member.id == id && member.answers);
+        let runs = |member: &MemberFacts| member.answers || member.checkup.is_some();
+        let running = move |id: NodeId| self.members.iter().find(|member| member.id == id && runs(member));
         checkups(self).filter(|(caller, _)| caller.answers).flat_map(move |(caller, checkup)| {
-            checkup.link_faults.iter().filter_map(move |(to, fault)| Some((caller, answering(*to)?, fault)))
+            checkup.link_faults.iter().filter_map(move |(to, fault)| Some((caller, running(*to)?, fault)))
         })
     }
 

@@ -4,6 +4,7 @@ use domain::JobId;
 use serde_json::{Value, json};
 
 use super::fields::{numeric_id, time};
+use crate::reference::JOB_NUMBERS_PER_RUN;
 use api_model::dto::{JobView, RunView, StepView};
 
 pub const FIELDS: [&str; 16] = [
@@ -44,7 +45,6 @@ pub const STATUSES: [&str; 15] = [
     "stale",
 ];
 
-const JOB_NUMBERS_PER_RUN: u64 = 1_000_000_000;
 const INDEXES: u64 = 100_000;
 
 /// gh names a job by a number alone. Here that is its run's number, four check digits, and five for its index. The check
@@ -52,11 +52,6 @@ const INDEXES: u64 = 100_000;
 pub fn job_number(run: &RunView, index: usize) -> u64 {
     let check = numeric_id(&run.id) % (JOB_NUMBERS_PER_RUN / INDEXES);
     run.number * JOB_NUMBERS_PER_RUN + check * INDEXES + index as u64
-}
-
-/// Returns the run's number in a [`job_number`].
-pub fn run_of_job_number(text: &str) -> Option<u64> {
-    Some(text.parse::<u64>().ok()? / JOB_NUMBERS_PER_RUN).filter(|run| *run > 0)
 }
 
 pub fn conclusion(outcome: Option<&str>) -> &str {
