@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::tasks::TaskBoard;
+use common::tasks::{Task, TaskBoard, Visibility};
 use domain::{LogIndex, NodeId, SinceFormat, Timestamp};
 use raft_store::{LinkFault, RefusedCopy, StateHashes};
 use serde::{Deserialize, Serialize};
@@ -70,6 +70,12 @@ pub struct TaskReport {
 }
 
 impl TaskReport {
+    /// Returns the task if it is a proof of progress.
+    #[must_use]
+    pub fn proof(&self) -> Option<Task> {
+        Task::from_name(&self.name).filter(|task| task.rules().visibility == Visibility::Proof)
+    }
+
     #[must_use]
     pub fn list(board: &TaskBoard, now: Timestamp) -> Vec<Self> {
         let time_ago = |age: Duration| Timestamp(now.0.saturating_sub(age.as_millis() as u64));

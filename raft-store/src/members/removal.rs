@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
+
 use domain::NodeId;
 
 use super::Members;
@@ -99,10 +101,12 @@ impl Members {
     /// Whether this node has heard from neither a leader nor a majority of followers for a while.
     pub(super) fn is_cut_off(&self) -> bool {
         let limit = self.silent_after();
-        // A leader whose disk hangs cannot store its successor's term, so Raft still calls it the leader.
-        let has_led = self.leadership.borrow().is_me && self.metrics().last_quorum_acked.is_some();
-        let hears_other = !has_led && self.leader_contact.borrow().elapsed() < limit;
-        !hears_other && !self.has_quorum_ack(limit)
+        // A leader whose disk hangs cannot store its successor's term, so Raft still calls it the leader. What it
+        // hears of that successor does not count.
+        match self.time_since_quorum_ack() {
+            Some(silence) => silence >= limit,
+            None => self.leader_contact.borrow().elapsed() >= limit,
+        }
     }
 
     /// Whether this node has heard from a leader, or has led a quorum itself, within the last election
@@ -114,9 +118,14 @@ impl Members {
 
     /// Whether this node is the leader and a quorum has acknowledged it within the given time.
     pub(super) fn has_quorum_ack(&self, within: Duration) -> bool {
-        let since_ack =
-            self.metrics().last_quorum_acked.map(|at| openraft::Instant::elapsed(&at.into_inner()));
-        self.leadership.borrow().is_me && since_ack.is_some_and(|since_ack| since_ack < within)
+        self.time_since_quorum_ack().is_some_and(|silence| silence < within)
+    }
+
+    /// Returns None unless this node is the leader, and a quorum has ever acknowledged it.
+    fn time_since_quorum_ack(&self) -> Option<Duration> {
+        let is_leader = self.leadership.borrow().is_me;
+        let acked_at = self.raft.metrics().borrow_watched().last_quorum_acked.filter(|_| is_leader)?;
+        Some(openraft::Instant::elapsed(&acked_at.into_inner()))
     }
 
     /// Returns this node's name if the state lists it as removed and it no longer votes. A removed node must

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use actors::checkup::TaskReport;
-use common::tasks::{Task, Visibility};
+use common::tasks::Task;
 use domain::NodeId;
 use raft_store::LinkFault;
 
@@ -17,17 +17,13 @@ const SLOW_SYNC_MILLIS: u64 = 1000;
 /// The proofs that all peers can fail for one reason, such as a slow disk that they share.
 const SHARED_PROOFS: [Task; 4] = [Task::ProcessorProof, Task::SyncProof, Task::EngineProof, Task::ApplyProof];
 
-fn proof_of(report: &TaskReport) -> Option<Task> {
-    Task::from_name(&report.name).filter(|task| task.rules().visibility == Visibility::Proof)
-}
-
 impl MemberFacts {
     fn reports(&self) -> impl Iterator<Item = &TaskReport> {
         self.checkup.iter().flat_map(|checkup| checkup.tasks.iter())
     }
 
     pub(super) fn overdue_proofs(&self) -> impl Iterator<Item = Task> {
-        self.reports().filter(|report| report.is_lasting).filter_map(proof_of)
+        self.reports().filter(|report| report.is_lasting).filter_map(TaskReport::proof)
     }
 
     /// Returns whether a proof is overdue, and not just slow: no try has ended since it was last renewed.
@@ -101,10 +97,11 @@ impl Facts {
 pub(super) fn progress(facts: &Facts) -> Vec<Finding> {
     // The check `quorum` explains why no node can make changes.
     let is_explained = |proof| !facts.has_leader && matches!(proof, Task::ChangeProof | Task::ApplyProof);
-    let mut overdue = Vec::from_iter(task_reports(facts).into_iter().filter_map(|(node, report)| {
-        let proof = proof_of(report).filter(|proof| report.is_lasting && !is_explained(*proof))?;
-        Some((node, proof, report))
-    }));
+    let mut overdue = Vec::new();
+    for (node, report) in task_reports(facts).into_iter().filter(|(_, report)| report.is_lasting) {
+        overdue
+            .extend(report.proof().filter(|proof| !is_explained(*proof)).map(|proof| (node, proof, report)));
+    }
     overdue.sort_by_key(|&(node, proof, _)| (node, proof));
     overdue.dedup_by_key(|(node, ..)| *node);
 

@@ -72,7 +72,10 @@ impl Uplink {
                     }
                     _ = task_reports.tick(), if has_task_reports => {
                         let Some(local) = self.local.get() else { continue };
-                        ToPeer::Tasks(TaskReport::list(&local.tasks, clock::now()))
+                        // The peers pass on the reports of all workers every two seconds, so fresh proofs stay here.
+                        let mut reports = TaskReport::list(&local.tasks, clock::now());
+                        reports.retain(|report| report.failing_since.is_some() || report.proof().is_none());
+                        ToPeer::Tasks(reports)
                     }
                     Some((request, answer)) = requests.recv() => {
                         number += 1;
