@@ -36,8 +36,8 @@ const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest timeout for a request that the member answers only after a sync.
 const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(16);
 
-/// One open connection to each voter, for the next vote or hand-over. Openraft creates a new client for each of
-/// these, and a new link takes three more round trips. Clones share the connections.
+/// One open connection to each voter, for the next vote, hand-over or first heartbeat. Openraft creates a new
+/// client for each of these, and a new link takes three more round trips. Clones share the connections.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SpareConnections(Arc<Mutex<BTreeMap<u64, Connection>>>);
 
@@ -118,7 +118,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         Client {
             connector: self.connector.clone(),
             target,
-            replication: Connection::new(self.connector.clone(), target, node.clone()),
+            replication: None,
             append_timeout: MIN_APPEND_TIMEOUT,
             peer,
             quarantine: self.quarantine.clone(),
@@ -133,7 +133,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub struct Client {
     connector: Connector,
     target: u64,
-    replication: Connection,
+    /// None until the client first sends a heartbeat, entries or a snapshot.
+    replication: Option<Connection>,
     append_timeout: Duration,
     peer: Arc<Peer>,
     quarantine: Quarantine,
@@ -172,10 +173,18 @@ impl Client {
         expect_response!(self.call_on_spare(&into_request(rpc)).await, Response::Vote)
     }
 
-    async fn call_on_spare(&self, request: &Request) -> Result<Response, CallError> {
+    fn spare_or_new(&self) -> Connection {
         let new = || Connection::new(self.connector.clone(), self.target, self.peer.address.clone());
-        let mut connection = self.spares.take(self.target).unwrap_or_else(new);
+        self.spares.take(self.target).unwrap_or_else(new)
+    }
 
+    fn replication(&mut self) -> &mut Connection {
+        let connection = self.replication.take().unwrap_or_else(|| self.spare_or_new());
+        self.replication.insert(connection)
+    }
+
+    async fn call_on_spare(&self, request: &Request) -> Result<Response, CallError> {
+        let mut connection = self.spare_or_new();
         let response = connection.call(request, MAX_SYNC_TIMEOUT).await?;
         self.spares.put(self.target, connection);
         Ok(response)
@@ -186,7 +195,7 @@ impl Client {
     async fn send_entries(&mut self, request: &Request) -> Result<Response, CallError> {
         let since = Instant::now();
         let limit = self.append_timeout.max(self.connector.connect_timeout);
-        let answer = self.replication.send_entries(request, limit).await;
+        let answer = self.replication().send_entries(request, limit).await;
 
         if !matches!(answer, Err(CallError::NotSent(_))) {
             self.append_timeout = (since.elapsed() * 2).clamp(MIN_APPEND_TIMEOUT, MAX_SYNC_TIMEOUT);
@@ -216,7 +225,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
         let request = Request::Append(rpc);
         let result = if is_heartbeat {
-            self.replication.call(&request, self.connector.connect_timeout).await
+            let limit = self.connector.connect_timeout;
+            self.replication().call(&request, limit).await
         } else {
             self.send_entries(&request).await
         };
@@ -278,7 +288,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.replication.send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(failed)? {
+            sent = self.replication().send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(failed)? {
                 Response::Snapshot(response) => Ok(response),
                 other => Err(failed(unexpected(other))),
             },

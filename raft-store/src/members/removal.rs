@@ -12,9 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
-
 use domain::NodeId;
+use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Members;
 use super::standing::Dismissal;

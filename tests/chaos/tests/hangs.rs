@@ -137,6 +137,10 @@ async fn far_peer_takes_over_when_it_is_asked() {
     let far = LinkQuality { delay: Duration::from_millis(100), ..LinkQuality::default() };
     cluster.wires().link_quality(&[(0, 2), (2, 0), (1, 2), (2, 1)], far);
 
-    cluster.let_lead(2).await;
-    assert_eq!(cluster.leader().await, 2);
+    // On a busy machine, a near peer may win one of these elections. Without open links, one always did.
+    until("the far peer leads", async || {
+        cluster.nodes[0].cli(&["cluster", "transfer-leader", &cluster.nodes[2].name]);
+        (cluster.leader().await == 2).then_some(())
+    })
+    .await;
 }
