@@ -213,6 +213,15 @@ impl Checks {
     /// Checks that every node works again, and that nothing which the fault has held back starts a job once more.
     pub(super) async fn recovers(&self) -> Checked {
         self.every_node_works().await?;
+        if self.row.hang == Hang::SilentBucket {
+            // A peer's warning ends with its next upload, and it avoids the bucket for a while after a failure.
+            look(Wait::new("each peer has uploaded again"), async || {
+                self.every_node_works().await.ok()?;
+                self.health(0).await.filter(|health| health["well"] == true)
+            })
+            .await?;
+        }
+
         try_join_all((0..PEERS).map(|peer| self.becomes_ready(peer, true))).await?;
         self.is_well().await?;
         self.all_ran_once().await
