@@ -265,6 +265,18 @@ tests:
         eval_time: 24m
         exp_samples: [{ value: 1 }]
 
+  - name: TroupeActorStalled
+    interval: 1m
+    input_series:
+      - { series: 'troupe_actor_stalls_total{job="troupe",instance="a",actor="runners"}', values: 0x22 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeActorStalled",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeActorStalled",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]
+
   - name: TroupeActorRestarting
     interval: 1m
     input_series:
