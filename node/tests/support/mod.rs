@@ -42,7 +42,7 @@ pub fn usual_role() -> Role {
 /// A node and a client with its admin token.
 pub struct Alone {
     pub http: reqwest::Client,
-    server: Server,
+    server: Box<Server>,
     config: Config,
     worker: Option<Worker>,
     pub token: String,
@@ -162,7 +162,7 @@ impl Alone {
         if config.driver.is_set() {
             node::driver::install(&config.driver, &config.node.data_dir).unwrap().set_up().unwrap();
         }
-        let server = Server::start_with(&config, TROUPE.as_ref()).await.unwrap();
+        let server = Box::new(Server::start_with(&config, TROUPE.as_ref()).await.unwrap());
         // The server may close an idle connection just when the next request is sent, so do not keep any.
         let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
         Self { http, server, config, worker: None, token: String::new(), host, dir }
@@ -396,7 +396,7 @@ impl Alone {
         if let Some(worker) = self.worker {
             Box::pin(worker.stop()).await;
         }
-        Box::pin(self.server.stop()).await;
+        Box::pin((*self.server).stop()).await;
     }
 }
 
