@@ -17,7 +17,7 @@ struct Leader(mpsc::UnboundedSender<Question>);
 impl ReadIndexSource for Leader {
     async fn ask(&mut self) -> Option<LogIndex> {
         let (question, answer) = oneshot::channel();
-        self.0.send(question).unwrap();
+        self.0.send(question).expect("the test takes questions");
         answer.await.ok()
     }
 }

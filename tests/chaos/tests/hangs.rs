@@ -140,7 +140,7 @@ async fn far_peer_takes_over_when_it_is_asked() {
     // On a busy machine, a near peer may win one of these elections. Without open links, one always did.
     until("the far peer leads", async || {
         let output = cluster.nodes[0].cli(&["cluster", "transfer-leader", &cluster.nodes[2].name]);
-        saw(format_args!("{output:?}"));
+        saw(output.err);
         (cluster.leader().await == 2).then_some(())
     })
     .await;
