@@ -139,6 +139,7 @@ impl History {
             is_private: Default::default(),
             base_commit: Default::default(),
             shadow: Default::default(),
+            hold: Default::default(),
         }))
         .into();
         event

@@ -175,3 +175,95 @@ async fn protected_branch_waits_only_for_an_open_pull_request() {
     assert_eq!(world.shown(&second, "troupe").await.state, "pending");
     world.team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_commit_does_not_hide_the_failure_of_a_workflow_that_ignores_it() {
+    let workflow = "on: { pull_request: { types: [opened, edited] } }
+jobs: { title: { runs-on: linux, steps: [run: 'test ${{ github.event.action }} = edited'] } }";
+    let world = World::start(workflow).await;
+    world.propose("one");
+    world.announce("opened").await;
+    for note in ["two", "three"] {
+        let commit = world.propose(note);
+        world.announce("synchronize").await;
+        assert_eq!(world.shown(&commit, "troupe").await.state, "failure", "{note}");
+    }
+
+    let commit = world.team.in_git(&["rev-parse", TOPIC]);
+    world.announce("edited").await;
+    assert_eq!(world.shown(&commit, "troupe").await.state, "success");
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_request_that_hides_a_workflow_is_red() {
+    let world = World::start(&format!("on: pull_request\n{PASSES}")).await;
+    let team = &world.team;
+    let file = team.git.repo().join(crate::trust_support::FILE);
+    let link = || {
+        std::fs::rename(&file, team.git.repo().join("moved.yml")).unwrap();
+        std::os::unix::fs::symlink("../../moved.yml", &file).unwrap();
+    };
+    let add = |path: &str| _ = team.git.commit(path, &format!("on: issues\n{PASSES}")).unwrap();
+    let cases: [(&dyn Fn(), &str); 4] = [
+        (&|| add(".gitea/workflows/greet.yml"), "failure"),
+        (&link, "failure"),
+        (&|| add(".troupe/workflows/ci.yml"), "success"),
+        (&|| std::fs::remove_file(&file).unwrap(), "success"),
+    ];
+
+    for (number, (change, state)) in (7..).zip(cases) {
+        team.in_git(&["checkout", "-q", "--detach"]);
+        change();
+        let commit = team.git.commit("NOTE", &number.to_string()).unwrap();
+        team.in_git(&["update-ref", &format!("refs/pull/{number}/head"), &commit]);
+        team.in_git(&["update-ref", TOPIC, &commit]);
+        team.in_git(&["checkout", "-q", "main"]);
+        team.send("pull_request", &team.pull_request(number, "team/demo")).await;
+        assert_eq!(world.shown(&commit, "troupe").await.state, state, "{number}");
+    }
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_files_do_not_hide_a_change_from_a_filter() {
+    let workflow = "on: { pull_request: { paths: [src/**] } }
+jobs: { test: { runs-on: linux, steps: [run: exit 1] } }";
+    let world = World::start(workflow).await;
+    let team = &world.team;
+    team.in_git(&["checkout", "-q", "--detach"]);
+    team.git.commit("src/code", "bug").unwrap();
+
+    for (icons, warnings) in [(3000, 0), (30_000, 1)] {
+        std::fs::create_dir_all(team.git.repo().join("assets")).unwrap();
+        for icon in 0..icons {
+            std::fs::write(team.git.repo().join(format!("assets/{icon}")), "").unwrap();
+        }
+        let commit = team.git.commit("NOTE", "").unwrap();
+        team.in_git(&["update-ref", &format!("refs/pull/{icons}/head"), &commit]);
+        team.in_git(&["update-ref", TOPIC, &commit]);
+        let ended = team.run("pull_request", &team.pull_request(icons, "team/demo")).await;
+        assert_eq!(world.shown(&commit, "troupe").await.state, "failure");
+        assert_eq!(
+            ended.run["warnings"].to_string().matches("too many files have changed").count(),
+            warnings
+        );
+    }
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workflow_beyond_the_limit_on_followers_fails() {
+    let world = World::start(&format!("on: issues\n{PASSES}")).await;
+    let follower = format!("on: {{ workflow_run: {{ workflows: [CI] }} }}\n{PASSES}");
+    for number in 10..=10 + domain::limits::MAX_WORKFLOW_RUN_TRIGGERS {
+        world.team.git.commit(&format!(".github/workflows/{number}.yml"), &follower).unwrap();
+    }
+    let ended = world.team.push(MAIN).await;
+    assert!(
+        ended.run["error"].as_str().unwrap().contains("30.yml: a repository can have 20"),
+        "{}",
+        ended.run
+    );
+    world.team.node.stop().await;
+}

@@ -468,3 +468,18 @@ jobs:
     }
     project.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_after_one_that_publishes_installs_afresh() {
+    let publisher = "\n  upload: { runs-on: linux, steps: [run: echo npm publish] }\n";
+    let workflow = WORKFLOW.replacen("    runs-on:", "    needs: upload\n    runs-on:", 1) + publisher;
+    let project = Project::reusing(&workflow, |_| {}).await;
+    let ended = project.push().await;
+    assert_eq!(
+        setup(&ended)["why"],
+        "the job comes after one that may publish or deploy",
+        "{}",
+        ended.logs[0]
+    );
+    project.stop().await;
+}

@@ -44,7 +44,7 @@ async fn new_pull_request_gets_the_set_up_of_its_base_and_nothing_of_a_fork() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn warm_up_fills_the_jobs_own_cache_and_freezes_no_miss() {
+async fn warm_up_leaves_the_jobs_own_cache_empty_and_freezes_no_miss() {
     let workflow = "on: pull_request
 jobs:
   test:
@@ -58,10 +58,10 @@ jobs:
     let project = Project::reusing(workflow, |_| {}).await;
     project.add_action("Swatinem/rust-cache", r"printf 'cache-hit<<E\nfalse\nE\n' >>$GITHUB_OUTPUT", "true");
     project.register_action("Swatinem/rust-cache").await;
-    for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
+    for number in [1, 2] {
         let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
         assert_eq!(setup(ended.is("branch", "succeeded"))["why"], "there is no snapshot yet");
-        assert_eq!(line(&ended, "got"), wanted);
+        assert_eq!(line(&ended, "got"), "nothing");
     }
     let state = project.team.node.store().state();
     let is_refused = |attempt: &domain::Attempt| attempt.reason.contains("has no cache for step 2");

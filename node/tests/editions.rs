@@ -12,11 +12,11 @@ async fn shown(team: &Team, name: &str) -> String {
 #[tokio::test]
 async fn one_command_shows_what_changes_and_switches() {
     let team = Team::start(WORKFLOW, |_| {}).await;
-    assert_eq!(shown(&team, "team/demo").await, "0.5 trusted");
-    assert!(team.set("edition upgrade").await.contains("the edition is 0.5 already"));
+    assert_eq!(shown(&team, "team/demo").await, "0.6 trusted");
+    assert!(team.set("edition upgrade").await.contains("the edition is 0.6 already"));
 
     let said = team.set("edition upgrade --to 0.3").await;
-    assert!(said.contains("team/demo, from 0.5 to 0.3:\n  off: jobs get a rootless"), "{said}");
+    assert!(said.contains("team/demo, from 0.6 to 0.3:\n") && said.contains("off: jobs get a rootless"), "{said}");
     team.register(
         "other/new",
         serde_json::json!({ "job_statuses": true, "combined_status": true, "reuse_setup": true }),
@@ -35,10 +35,10 @@ async fn one_command_shows_what_changes_and_switches() {
     team.set("edition upgrade team/*").await;
     assert_eq!(
         [shown(&team, "team/demo").await, shown(&team, "other/new").await],
-        ["0.5 trusted", "0.3 off"]
+        ["0.6 trusted", "0.3 off"]
     );
     assert_eq!(team.node.get("/v1/repos/team/demo").await.1["builds_merge"], false, "a choice in 0.3 stays");
-    assert!(team.set("audit").await.contains("0.5 cluster=false team/demo"));
+    assert!(team.set("audit").await.contains("0.6 cluster=false team/demo"));
 
     for (words, expected) in
         [("team/typo", "team/typo"), ("--to 0.2", "lift protections"), ("--to 4", "0.2, 0.3, 0.4, 0.5")]
@@ -74,8 +74,8 @@ async fn choice_of_rootless_docker_outlasts_other_changes_and_editions() {
     for words in ["repo add team/demo --job-statuses true", "edition upgrade --to 0.3", "edition upgrade"] {
         team.set(words).await;
     }
-    assert_eq!(shown(&team, "team/demo").await, "0.5 off");
+    assert_eq!(shown(&team, "team/demo").await, "0.6 off");
     team.register("team/old-script", serde_json::json!({ "docker": false })).await;
-    assert_eq!(shown(&team, "team/old-script").await, "0.5 off");
+    assert_eq!(shown(&team, "team/old-script").await, "0.6 off");
     team.node.stop().await;
 }

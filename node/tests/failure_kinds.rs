@@ -198,3 +198,15 @@ async fn settings_page_turns_retries_on_and_off() {
     }
     project.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_that_deploys_without_an_environment_gets_no_retry_for_a_flaky_test() {
+    let project = Project::start(&WORKFLOW.replace("test ! -s lint", "echo kubectl apply")).await;
+    configure(&project, "--retry-flaky").await;
+    let main = project.push("message", "timed out").await;
+    project.finished(project.troupe(&["run", "rerun", id(&main), "--failed"]).await.text().trim()).await;
+
+    let flaked = pull_request(&project, 1, &main, "words", "one").await;
+    assert_eq!(json!([flaked["outcome"], flaked["jobs"][0]["flaky_retry_unsafe"]]), json!(["failed", true]));
+    project.node.stop().await;
+}

@@ -167,3 +167,27 @@ async fn enabling_names_what_stays_in_the_forge() {
     assert!(warnings.contains("secrets UNUSED") && !warnings.contains("variables"), "{warnings}");
     world.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plan_names_the_protections_that_the_move_would_lose() {
+    let world = start().await;
+    let limit = |repo: &mut fixtures::mock_forge::Repo| {
+        repo.actions.selected_actions =
+            Some(json!({ "github_owned_allowed": true, "patterns_allowed": ["docker/*"] }));
+        let policy = |name, enforcement| json!({ "name": name, "enforcement": enforcement });
+        repo.actions.policies = vec![policy("Only pushes", "active"), policy("On trial", "evaluate")];
+    };
+    world.forge.change_repo(world.id, limit).unwrap();
+    assert_eq!(world.troupe("edition upgrade --to 0.5").await.code, 0);
+
+    let plan = world.troupe("migrate acme/app").await;
+    let said = plan.text() + &plan.stderr;
+    let lines = [
+        "--actions 'acme/*,actions/*,github/*,docker/*'",
+        "\"Only pushes\"",
+        "troupe edition upgrade acme/app",
+    ];
+    assert_has(&said, &lines);
+    assert!(!said.contains("On trial"), "{said}");
+    world.node.stop().await;
+}

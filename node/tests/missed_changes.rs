@@ -195,3 +195,30 @@ async fn pull_request_that_is_found_before_its_branch_gets_its_pusher() {
     assert_eq!(world.ended(2).await.0["sender"], "bob");
     world.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_request_of_a_jobs_token_gets_runs_that_wait() {
+    let world = OnGitHub::connect(WORKFLOW).await;
+    world.enable().await;
+    let commit = world.git.commit("NOTE", "by a job").unwrap();
+    fixtures::git(&world.git.repo(), &["update-ref", "refs/pull/7/head", &commit]).unwrap();
+    let request = PullRequest {
+        number: 7,
+        author: BOT.to_owned(),
+        branch: "bump".to_owned(),
+        commit: commit.clone(),
+        fork_owner: None,
+    };
+    let mut opened = world.forge.put_pull_request(world.id, &request).unwrap();
+    opened["action"] = "opened".into();
+    world.forge.send_webhook(world.id, "pull_request", opened, BOT).unwrap();
+
+    world.node.until_state("the run waits", |state| state.unapproved.len() == 1).await;
+    assert_has(&world.troupe("run show acme/app#1").await.text(), &["a job's token has opened"]);
+    assert_eq!(world.troupe("run approve acme/app#1").await.code, 0);
+    world.ended(1).await;
+    let is_green =
+        |check: &fixtures::mock_forge::CheckRun| check.name == "troupe" && check.conclusion == "success";
+    world.forge.wait_for_check_run(is_green).unwrap();
+    world.node.stop().await;
+}

@@ -47,7 +47,7 @@ async fn init_names_the_edition_only_once() {
     for expected in ["--edition is ignored", "cluster.edition is 0.4, but it counts only for a new cluster"] {
         while !log.next_line().await.unwrap().expect("the node has ended").contains(expected) {}
     }
-    assert_eq!(cluster_edition(&machine).await, "0.5");
+    assert_eq!(cluster_edition(&machine).await, "0.6");
     machine.kill().await;
 }
 

@@ -275,3 +275,31 @@ async fn data_directory_is_closed_to_other_users() {
     assert_eq!(node.data_dir().metadata().unwrap().permissions().mode() & 0o777, 0o700);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_that_checks_out_its_tag_at_the_tip_of_main_stays_trusted() {
+    let workflow = "on: push
+jobs:
+  release:
+    runs-on: linux
+    environment: gate
+    steps: [{ uses: actions/checkout@v4, with: { ref: v1 } }]";
+    let team = Team::start(workflow, |_| {}).await;
+    team.set("environment set team/demo gate --approval").await;
+
+    for (git_ref, influences) in [("refs/heads/main", 0), ("refs/heads/side", 1)] {
+        team.git.commit("NOTE", git_ref).unwrap();
+        let run = team.send("push", &team.push_of("refs/heads/main", "ann")).await.remove(0);
+        team.in_git(&["tag", "-f", "v1", &team.commit_at(git_ref, "version 1")]);
+        team.set(&format!("job approve {run}/release")).await;
+        let ended = team.ended(&run).await;
+        ended.is("protected_ref", "succeeded");
+        assert_eq!(
+            ended.run["jobs"][0]["influences"].as_array().map_or(0, Vec::len),
+            influences,
+            "{}",
+            ended.run
+        );
+    }
+    team.node.stop().await;
+}

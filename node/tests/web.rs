@@ -260,7 +260,7 @@ async fn run_is_rejected_rerun_and_approved_and_the_feeds_follow() {
 
     browser.submit(&format!("/jobs/{id}.1/reject"), "").await;
     node.run_until(|run| run["outcome"] == "failed").await;
-    assert_in_order(&browser.page("/badges/demo.svg").await, &["failing"]);
+    assert_in_order(&browser.page("/badges/demo.svg").await, &["no runs"]);
     assert_eq!(stranger.get("/badges/demo.svg").await.status(), 404);
     assert_eq!(stranger.get("/cctray.xml").await.status(), 401);
 
@@ -268,7 +268,7 @@ async fn run_is_rejected_rerun_and_approved_and_the_feeds_follow() {
     node.run_until(is_held).await;
     let feed =
         stranger.request(Method::GET, "/cctray.xml").basic_auth("any", Some(&secret)).send().await.unwrap();
-    assert_in_order(&feed.text().await.unwrap(), &["demo :: A &amp; B", "Building", "Failure", &id]);
+    assert_in_order(&feed.text().await.unwrap(), &["demo :: A &amp; B", "Building", "Unknown", &again.replace("/runs/", "")]);
     browser.submit(&format!("{}.1/approve", again.replace("runs", "jobs")), "").await;
     node.run_until(|run| run["outcome"] == "succeeded").await;
     assert_in_order(&browser.page(&again).await, &["rerun by ann", "reused from", "approved by ann"]);

@@ -189,7 +189,7 @@ async fn earlier_commit_is_deployed_again_under_the_present_rules() {
     deploy(&team, &good).await;
     deploy(&team, &push(&team, "regretted").await).await;
     team.node.archive_runs().await;
-    assert_has(&browser.page("/deployments/team/demo").await, &[&good.page("rerun")]);
+    assert_has(&browser.page("/deployments/team/demo").await, &[&good.page("rollback")]);
     assert_has(
         &browser.page(&good.page("rerun")).await,
         &["back by 1 commit", "regretted", "Needs approval"],
@@ -252,12 +252,12 @@ async fn matrix_is_previewed_and_rolled_back_as_a_whole_and_half_of_it_is_a_warn
     }
     assert_eq!(warnings(&team, &runs[0]).await, ["goes_back", "last_failed"]);
     let browser = Browser::with_token(&team.node, &team.node.token).await;
-    let rollback = format!("/jobs/{}.1/rerun", runs[0]);
+    let rollback = format!("/jobs/{}.2/rollback", runs[0]);
     assert_has(
         &browser.page("/deployments/team/demo").await,
         &["may be half changed", "did not approve it", &rollback],
     );
-    assert_has(&browser.page(&rollback).await, &["to production again?", "ship (eu)", "ship (us)"]);
+    assert_has(&browser.page(&rollback).await, &["Roll production back to", "ship (eu)", "ship (us)"]);
 
     let (_, rerun) = team.node.post(&format!("/v1/runs/{0}/rerun?job={0}.2", runs[1]), json!({})).await;
     let rerun = rerun["id"].as_str().unwrap();
@@ -281,7 +281,7 @@ async fn second_deployment_is_warned_of_a_failed_follower_and_a_deleted_artifact
     let first = push(&team, "fine").await;
     deploy(&team, &first).await;
     team.node.run_until(|run| run["outcome"] == "failed").await;
-    assert_eq!(warnings(&team, &first.run).await, ["checks_failed"]);
+    assert_eq!(warnings(&team, &first.run).await, ["checks_failed", "starts_followers"]);
     team.set(&format!("artifact remove {} dist", first.run)).await;
     let (_, again) = team.node.post(&format!("/v1/runs/{0}/rerun?job={0}.1", first.run), json!({})).await;
     assert_eq!(warnings(&team, again["id"].as_str().unwrap()).await, ["checks_failed", "artifact_missing"]);
@@ -369,8 +369,7 @@ async fn rejection_hides_no_check_that_is_unfinished_or_cancelled() {
     let browser = Browser::with_token(&team.node, &team.node.token).await;
     let pushed = push(&team, "fine").await;
     team.set(&format!("job reject {}/show", pushed.run)).await;
-    team.node.until_state("main has a verdict", |state| !state.latest_results.is_empty()).await;
-    assert_has(&browser.page("/repos/team/demo").await, &["main has no full result"]);
+    assert!(!browser.page("/repos/team/demo").await.contains("main is green"));
     assert_eq!(warnings(&team, &pushed.run).await, ["rejected_elsewhere", "checks_unfinished"]);
 
     team.commit_at("refs/heads/topic", "takes the group");

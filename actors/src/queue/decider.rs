@@ -106,7 +106,10 @@ async fn evaluate(leader: &LeaderContext, job: JobId) -> Option<JobDecision> {
     };
 
     match evaluated {
-        Ok(decision) => Some(decision),
+        Ok(mut decision) => {
+            leader.replica.state().mark_decided_effects(job, &mut decision);
+            Some(decision)
+        }
         Err(error @ isolation::Error::Start(_)) => {
             leader.tasks().record_failure(Task::Decisions, "", &format!("{job}: {error}"));
             None

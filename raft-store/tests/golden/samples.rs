@@ -83,6 +83,7 @@ fn event() -> Event {
         is_from_member: false.into(),
         ref_move: None.into(),
         warm_up: None.into(),
+        is_by_job: Default::default(),
     }
 }
 
@@ -960,6 +961,14 @@ fn commands_of_upkeep() -> Vec<Command> {
         }
         .into(),
         state_machine::PrioritizeRun { run: RunId(1) }.into(),
+        state_machine::StartRollback {
+            id: RunId(1),
+            to: JobId { run: RunId(2), index: 3 },
+            reason: "r".to_owned(),
+            sender: "t".to_owned(),
+            key: "k".to_owned(),
+        }
+        .into(),
         StatementsErased { scopes: vec![(RunId(5), Some("n".into()))] }.into(),
         state_machine::ChangeNetworkList {
             target: domain::ListTarget::new("a/*", domain::ListedJobs::environment("live")),

@@ -105,6 +105,7 @@ impl Payloads {
             is_private: Default::default(),
             base_commit: Default::default(),
             shadow: None.into(),
+            hold: Default::default(),
         };
         Ok(Event {
             from_fork: false,

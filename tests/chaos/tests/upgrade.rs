@@ -16,7 +16,7 @@ use serde_json::json;
 const PREVIOUS_RELEASE: &str = "0.5";
 /// The last release that lacks the newest edition. Its workers may stay behind.
 const OLD_EDITION: &str = "0.4";
-const NEWEST_EDITION: &str = "0.5";
+const NEWEST_EDITION: &str = "0.6";
 const PEERS: usize = 3;
 const WORKER: usize = PEERS;
 

@@ -4,7 +4,7 @@
 pub const PLAYED: &str = "
     AcceptDelivery AcceptForgeDispatch AcceptPossibleRepeat AcceptTrial MoveRefs Tick SubmitRun
     AssignExpansion ExpandDelivery DeferDelivery CancelDelivery
-    StartRerun Rerun RerunJobs RerunFromForge RerunFresh RerunDebug RebuildJob ContinueRunNumbers
+    StartRerun StartRollback Rerun RerunJobs RerunFromForge RerunFresh RerunDebug RebuildJob ContinueRunNumbers
     CancelRun PauseRun ResumeRun PrioritizeRun ApproveRun ReviewJob ClosePullRequest
     DecideJob Place Unplace Reserve EndReservation EndBackoff ExpireJobs Report FreeSlot FinishAttempt
     KeepAttempt ReleaseJob EnterJob AddInfluences MountVolumes

@@ -92,7 +92,9 @@ impl World {
         let (id, delivery) = of_ref.min_by_key(|(_, one)| *one.accepted).unwrap();
         let Event { kind, git_ref, commit, cause, .. } = &*delivery.event;
         let commit = CommitId::from_hash(commit).or(self.model.repository.head(MAIN)).unwrap();
-        self.model.unfollowed.retain(|run| Some(*run) != *cause);
+        if let Some(cause) = cause {
+            self.model.follow(*cause);
+        }
         self.note(format!("a node reads {} of {git_ref} at {commit:?}", kind.as_str()));
         self.must(AssignExpansion { delivery: id, node: NODES[0] });
         let fence = Fence(self.last_index());
@@ -170,6 +172,7 @@ impl World {
                 new.id,
                 Start { work: Work { workflow, ..start.work.clone() }, ..start.clone() },
             );
+            run.knows_effects = is_new;
             let is_due = |job: &&NewJob| {
                 job.needs.is_empty()
                     && job.condition != Condition::Never
@@ -307,6 +310,7 @@ impl World {
     fn new_run(&mut self, workflow: Workflow, event: &Event, has_conflict: bool) -> NewRun {
         let skips_one_in = if is_move(event) { 10 } else { 2 };
         let jobs = Vec::from_iter(workflow.jobs().iter().map(|&key| match key {
+            "publish" if self.one_in(3) => NewJob { needs: vec![2], ..NewJob::named(key) },
             "publish" => NewJob { needs: vec![2], condition: Condition::Always, ..NewJob::named(key) },
             "deploy" if self.one_in(3) => NewJob {
                 form: JobForm::Undecided,
@@ -340,7 +344,8 @@ impl World {
         NewJob {
             labels: Labels::from_iter([if self.has_bad_luck(25) { MISSING_LABEL } else { "linux" }]),
             environment: (key == "deploy").then(|| ENVIRONMENT.to_owned()),
-            may_fail: key == "test" && self.one_in(8),
+            may_fail: key == "test" && self.one_in(8)
+                || key == "deploy" && !self.model.settings.is_old && self.one_in(4),
             retry: if key == "test" && self.one_in(4) { once_more } else { Retry::default() },
             ..NewJob::named(key)
         }

@@ -109,7 +109,7 @@ impl World {
             }
         } else if !approve {
             self.note(format!("  {by:?} has rejected it"));
-            self.fail(run, job);
+            if job.environment.is_some() { self.model.reject(run) } else { self.fail(run, job) }
         } else if job.environment.is_some() {
             self.model.approve(id, by);
         }
@@ -129,6 +129,10 @@ impl World {
             return;
         }
         self.model.place(attempt, &job.key, node, self.deploying.contains(&id.run));
+        if &*job.key == "publish" {
+            let needs_success = job.condition == domain::Condition::Success;
+            self.model.publish(id.run, needs_success, self.state.is_safe_to_run_twice(id));
+        }
         if !job.may_fail {
             self.model.set_result(id.run, &job.key, JobResult::Due);
         }
@@ -265,6 +269,9 @@ impl World {
             if &*job.key == "build" && self.state.jobs_of(run).all(|(_, job)| job.form != JobForm::Undecided)
             {
                 self.deploying.insert(run);
+            }
+            if &*job.key == "deploy" && !self.model.runs[&run].is_rebuild {
+                self.model.ship(run, product::build_of(&self.state, run));
             }
             Outcome::Succeeded
         };

@@ -51,7 +51,7 @@ fn pool(name: &str, level: TrustLevel) -> PutPool {
 
 impl World {
     fn release_of_nodes(&self) -> Release {
-        if self.model.settings.is_old { Release::FOURTH } else { Release::FIFTH }
+        if self.model.settings.is_old { Release::FOURTH } else { Release::SIXTH }
     }
 
     fn register(&mut self, node: NodeId) {

@@ -100,6 +100,12 @@ fn each_rule_that_is_taken_out_is_missed() {
         (Rule::ShadowSkipsDependents, Fault::ShadowPassesDeployment),
         (Rule::ShadowCountsForNothing, Fault::ShadowCounts),
         (Rule::ShadowFollowers, Fault::NoFollower),
+        (Rule::LastingRefusals, Fault::RejectionPassed),
+        (Rule::ChecksDecideRef, Fault::RedUntilApproved),
+        (Rule::RollbackKeepsFiles, Fault::OtherBytes),
+        (Rule::RollbackStandsAlone, Fault::RollbackFollowed),
+        (Rule::EffectsAreNotRepeated, Fault::EffectsRepeated),
+        (Rule::WarmUpsKeepOffKeys, Fault::InventedCache),
     ];
     for (rule, fault) in rules {
         lift_rule(Some(rule));

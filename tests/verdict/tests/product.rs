@@ -1,7 +1,7 @@
 //! The product's answers that the model judges.
 
 use cluster_state::{Ancestry, Arrival, COMBINED_STATUS, ClusterState, StatusResult};
-use domain::{AttemptId, Delivery, EventKind, RefVerdict, RunId};
+use domain::{AttemptId, Delivery, EventKind, JobId, RefVerdict, RunId};
 use futures::FutureExt as _;
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use state_machine::{Command, CommitStatusSent, JobStatusSent, NoticeSent};
@@ -118,6 +118,12 @@ pub fn pushers(state: &ClusterState, git_ref: &str, commit: CommitId) -> Vec<Str
 /// Returns whether stable URLs and the histories of tests take the run as one of its ref.
 pub fn counts_for_ref(state: &ClusterState, run: RunId) -> bool {
     state.runs.get(&run).unwrap().event.counts_for_ref()
+}
+
+/// Returns the job that has made the files which a run deploys.
+pub fn build_of(state: &ClusterState, run: RunId) -> JobId {
+    let build = JobId { run, index: 0 };
+    state.reused.get(&build).copied().unwrap_or(build)
 }
 
 pub fn run_number(state: &ClusterState, run: RunId) -> u64 {

@@ -3,15 +3,18 @@
 use std::collections::HashSet;
 
 use cluster_state::RerunScope;
-use domain::{AttemptId, RerunOptions, RunId};
+use domain::{AttemptId, JobId, RerunOptions, RunId};
 use state_machine::{
     Command, DeleteRun, ExpireHistory, ForgetRuns, RebuildJob, Rerun, RerunDebug, RerunFresh, RerunFromForge,
-    RerunJobs, StartRerun,
+    RerunJobs, StartRerun, StartRollback,
 };
 
-use crate::model::{Fault, Origin, Purpose, RunModel, Stage, User};
+use crate::model::{Fault, Origin, Purpose, RunModel, Stage, Start, User};
 use crate::world::{NODES, World};
 use crate::{product, segments};
+
+/// The index of the job `deploy`.
+const DEPLOYMENT: u16 = 2;
 
 impl World {
     pub fn add_run(&mut self, id: RunId, run: RunModel) {
@@ -44,6 +47,8 @@ impl World {
     pub fn repeat_run(&mut self) {
         if self.one_in(6) {
             self.rebuild();
+        } else if !self.model.settings.is_old && self.one_in(3) {
+            self.roll_back();
         } else if let Some(of) = self.pick_finished_run() {
             self.rerun(of);
         }
@@ -52,6 +57,35 @@ impl World {
     fn rerun(&mut self, of: RunId) {
         let job = self.draw(3) as u16;
         let scope = self.pick([None, None, Some(RerunScope::Failed), Some(RerunScope::Job(job))]).unwrap();
+        self.rerun_jobs(of, scope);
+    }
+
+    /// Until release 0.5, people have rolled back by running the job again.
+    fn roll_back(&mut self) {
+        let mut deployed = self.model.deployed_runs();
+        deployed.retain(|id| self.model.runs[id].stage == Stage::Ended && self.state.runs.contains(id));
+        let Some(of) = self.pick(deployed) else { return };
+        if self.one_in(2) {
+            // Somebody builds it again in between.
+            self.rerun_jobs(of, None);
+            self.finish_newest_runs();
+        }
+        if self.one_in(2) {
+            return self.rerun_jobs(of, Some(RerunScope::Job(DEPLOYMENT)));
+        }
+
+        let id = RunId(self.new_id());
+        let by = self.developer();
+        let to = JobId { run: of, index: DEPLOYMENT };
+        self.note_run(&format!("{by:?} rolls back to"), of);
+        let rollback =
+            StartRollback { id, to, reason: String::new(), sender: self.sender(by), key: String::new() };
+        if self.apply(Some(by), rollback) {
+            self.add_rerun(id, of, Some(RerunScope::Job(DEPLOYMENT)), by);
+        }
+    }
+
+    fn rerun_jobs(&mut self, of: RunId, scope: Option<RerunScope>) {
         let id = RunId(self.new_id());
         let by = self.developer();
         let is_from_forge = by != User::Robot && self.one_in(5);
@@ -63,8 +97,14 @@ impl World {
             &format!("{by:?} reruns {} of", scope.map_or("all".to_owned(), |scope| format!("{scope:?}"))),
             of,
         );
-        if !self.apply((!is_from_forge).then_some(by), in_form(rerun)) {
-            return;
+        if self.apply((!is_from_forge).then_some(by), in_form(rerun)) {
+            self.add_rerun(id, of, scope, by);
+        }
+    }
+
+    fn add_rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, by: User) {
+        if scope == Some(RerunScope::Job(DEPLOYMENT)) && !self.model.settings.is_old {
+            self.model.want_again(of, id);
         }
         for (job, record) in self.state.jobs_of(id) {
             if let Some(old) = self.state.reused.get(&job) {
@@ -77,8 +117,19 @@ impl World {
         // The rerun of one job keeps the failures of the others.
         let is_spoiled = matches!(scope, Some(RerunScope::Job(_)))
             && self.model.runs.values().any(|run| run.first == old.first && run.is_spoiled);
-        let run =
-            RunModel { involved: [by].into(), is_spoiled, ..RunModel::new(old.first, old.start.clone()) };
+        let is_rollback = self.state.rollback_of(id).is_some();
+        let purpose = match old.start.purpose {
+            Purpose::Real | Purpose::Rollback if is_rollback => Purpose::Rollback,
+            Purpose::Rollback => Purpose::Real,
+            other => other,
+        };
+        let run = RunModel {
+            involved: [by].into(),
+            is_spoiled,
+            is_rollback,
+            knows_effects: old.knows_effects,
+            ..RunModel::new(old.first, Start { purpose, ..old.start.clone() })
+        };
         self.let_tag_start(of);
         self.add_run(id, run);
         if product::run_number(&self.state, id) != product::run_number(&self.state, of) {

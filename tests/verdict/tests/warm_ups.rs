@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Delivery, DeliveryId, Fence, JobId, MoveFinding, NewRun, Outcome, RunId, TrustLevel,
-    VerifiedFacts,
+    AttemptId, CacheEntry, Delivery, DeliveryId, Fence, JobId, MoveFinding, NewRun, Outcome, RunId,
+    TrustLevel, VerifiedFacts,
 };
 use state_machine::{
     AssignExpansion, AttemptReport, CancelRun, ExpandDelivery, ForgetRuns, Place, Placement, Progress,
@@ -72,9 +72,17 @@ impl World {
         }
         let attempt = AttemptId { job, number: 1 };
         let caches = CacheAccess::new(&self.state, REPO, &self.state.runs.get(&job.run).unwrap().event, None);
-        let entry = caches.entry(attempt.to_string(), [1; 32], self.new_blob(), node);
-        self.must(PutCache { repo: REPO, entry, max_bytes: 1 << 20 });
+        let layers = caches.entry(attempt.to_string(), CacheEntry::LAYERS, self.new_blob(), node);
+        self.must(PutCache { repo: REPO, entry: layers, max_bytes: 1 << 20 });
         self.model.trust.caches.insert(attempt.to_string(), true);
+
+        if caches.check_save_under_own_key(&self.state, attempt).is_ok() {
+            let key = format!("own key of {attempt}");
+            let entry = caches.entry(key.clone(), [1; 32], self.new_blob(), node);
+            self.must(PutCache { repo: REPO, entry, max_bytes: 1 << 20 });
+            self.model.trust.invented_caches.insert(key);
+        }
+
         let fence = self.state.jobs.get(&job).unwrap().fence;
         self.must(AttemptReport { attempt, fence, node, what: Progress::finished(Outcome::Failed, "") });
         self.model.seen.insert(GoodCase::WarmUp);

@@ -212,6 +212,12 @@ impl World {
                 open.map(|(job, _)| *job).filter(|job| !self.state.possible_repeats.contains(&job.run)),
             );
         }
+        for (id, run) in self.model.runs.iter_mut().filter(|(_, run)| run.stage == Stage::Open) {
+            let deployment = JobId { run: *id, index: 2 };
+            run.has_reached_gate |=
+                self.state.jobs.get(&deployment).is_some_and(|job| job.environment.is_some())
+                    && self.state.reviews.get(&deployment).is_some_and(domain::Review::is_open);
+        }
         let open = self.model.runs.iter().filter(|(_, run)| run.stage == Stage::Open).map(|(id, _)| *id);
         for id in
             Vec::from_iter(open.filter(|id| self.state.runs.get(id).is_none_or(|run| run.open_jobs == 0)))

@@ -58,7 +58,16 @@ impl Connector {
             describe_moves(&self.state(), repo, &mut reported);
         }
         let is_by_job = self.is_job_sender(repo, &reported.sender).await?;
-        if is_by_job && !reported.all.iter().any(|one| one.event.kind.is_dispatch()) {
+        if is_by_job
+            && brings_commit_to_pull_request(&reported)
+            && self.state().release.has(Capability::HeldSenders)
+        {
+            // As on GitHub, these runs wait for a person, so that the pull request can get its required statuses.
+            reported.implied.retain(|one| one.event.kind == EventKind::PullRequestTarget);
+            for one in reported.all.iter_mut().chain(&mut reported.implied) {
+                *one.event.is_by_job = true;
+            }
+        } else if is_by_job && !reported.all.iter().any(|one| one.event.kind.is_dispatch()) {
             // A job's push can still change the triggers.
             reported.all.retain(|one| one.event.kind == EventKind::Push);
             reported.implied.clear();
@@ -100,7 +109,7 @@ impl Connector {
             delivery.event.is_from_member = (is_from_member && delivery.event.has_foreign_head()).into();
             // Add the index to the time, so that ids created in the same millisecond keep the webhook's order.
             let id = DeliveryId::from_parts(Timestamp(now().0 + index), rand::random());
-            let only_path = only_path(&delivery, is_by_job);
+            let only_path = only_path(&delivery, is_by_job && !*delivery.event.is_by_job);
             AcceptDelivery { only_path, ..accept_command(id, repo, delivery) }
         };
         Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason, is_by_job })
@@ -222,6 +231,13 @@ fn only_path(delivery: &Delivery, is_by_job: bool) -> String {
         return payload["workflow"].as_str().unwrap_or_default().to_owned();
     }
     if is_by_job { ONLY_TRIGGERS } else { "" }.to_owned()
+}
+
+fn brings_commit_to_pull_request(reported: &Deliveries) -> bool {
+    let brings_commit = |one: &Delivery| {
+        one.event.kind == EventKind::PullRequest && NEW_COMMIT_ACTIONS.contains(&one.action.as_str())
+    };
+    !reported.all.is_empty() && reported.all.iter().all(brings_commit)
 }
 
 fn is_closing(delivery: &Delivery) -> bool {

@@ -247,7 +247,8 @@ impl Finder<'_> {
         connector.build_move(self.id, change, event).await
     }
 
-    /// Builds the webhook that GitHub would have sent. Returns None if a job's push has moved the pull request.
+    /// Builds the webhook that GitHub would have sent. Before release 0.6, returns None if a job's push has
+    /// moved the pull request.
     async fn pull_request_event(
         &self,
         change: &RefMove,
@@ -259,11 +260,14 @@ impl Finder<'_> {
         let is_own = description["head"]["repo"]["id"] == self.repo.id;
         let branch = format!("refs/heads/{}", text(&description["head"]["ref"]));
         let push = find_branch_push(&state, self.id, &branch, &request.commit).filter(|_| is_own);
+        let is_by_job = change.from.is_some() && push.as_ref().is_some_and(|push| push.is_by_job);
         let sender = match (&change.from, push) {
             (None, _) => {
                 Person::new(&text(&description["user"]["login"]), &text(&description["user"]["name"]))
             }
-            (Some(_), Some(push)) if push.is_by_job => return Ok(None),
+            (Some(_), Some(push)) if push.is_by_job && !state.release.has(Capability::HeldSenders) => {
+                return Ok(None);
+            }
             (Some(_), Some(push)) => push.pusher,
             (Some(_), None) => match description["head"]["repo"]["full_name"].as_str() {
                 Some(source) => pusher_of(&branch, self.api.pusher(source, &branch, &request.commit).await?),
@@ -276,7 +280,13 @@ impl Finder<'_> {
             "before": change.from.as_deref(),
             "after": request.commit,
         });
-        self.webhook(request, &sender, activity).map(Some)
+
+        let mut reported = self.webhook(request, &sender, activity)?;
+        // Only the push's own webhook may have shown that its sender is a job.
+        for one in reported.all.iter_mut().chain(&mut reported.implied) {
+            *one.event.is_by_job = is_by_job;
+        }
+        Ok(Some(reported))
     }
 
     /// `activity` has the fields of the payload that say what has happened.

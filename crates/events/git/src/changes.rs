@@ -9,11 +9,10 @@ use super::git::Git;
 use super::object_format::ObjectFormat;
 use super::{Error, Mirrors, check_ref};
 
-/// Maximum number of changed paths that filters see. Later paths, in git's sort order, count as unchanged.
-/// GitHub's limit is 300.
-pub const MAX_CHANGED_PATHS: usize = 3000;
-/// Limits the output of `git diff-tree`, allowing an average of 300 bytes per path.
-const MAX_BYTES: u64 = 300 * MAX_CHANGED_PATHS as u64;
+/// A longer list is an error, because nothing may decide on a part of it.
+pub const MAX_CHANGED_PATHS: usize = 30_000;
+/// Limits the output of `git diff-tree`, allowing an average of 150 bytes per path.
+const MAX_BYTES: u64 = 150 * MAX_CHANGED_PATHS as u64;
 
 impl Mirrors {
     /// Returns the paths that differ between `before` and `after`, like GitHub's two-dot diff. `before` may
@@ -22,7 +21,7 @@ impl Mirrors {
     /// branch.
     ///
     /// # Errors
-    /// [`Error::BadRef`], or git's failure. The mirror must have `after`: see [`Mirrors::ensure_commit`].
+    /// [`Error::BadRef`], [`Error::TooManyChanges`], or git's failure. The mirror must have `after`: see [`Mirrors::ensure_commit`].
     pub async fn changed_paths(&self, repo: RepoId, before: &str, after: &str) -> Result<Vec<String>, Error> {
         check_ref(after)?;
         let dir = self.dir(repo);
@@ -47,7 +46,7 @@ impl Mirrors {
     /// is no such commit.
     ///
     /// # Errors
-    /// [`Error::BadRef`], or git's failure. The mirror must have the head.
+    /// [`Error::BadRef`], [`Error::TooManyChanges`], or git's failure. The mirror must have the head.
     pub async fn changed_paths_of_pull_request(
         &self,
         repo: RepoId,
@@ -91,15 +90,10 @@ impl Mirrors {
         // List a renamed file as one deleted and one added, because a filter may match either path.
         let args = ["diff-tree", "-r", "-z", "--name-only", "--no-renames", "--end-of-options", from, to];
         let listed = git.run_truncated(&args, MAX_BYTES).await?;
-        // Callers tell by its length that a list was cut off, so a shorter one must be complete.
-        if listed.len() as u64 >= MAX_BYTES
-            && listed.iter().filter(|byte| **byte == 0).count() < MAX_CHANGED_PATHS
-        {
-            return Err(Error::TooMuchOutput { action: "diff-tree".to_owned(), limit: MAX_BYTES as usize });
+        let paths = listed.split(|byte| *byte == 0).filter(|path| !path.is_empty());
+        if listed.len() as u64 >= MAX_BYTES || paths.clone().count() > MAX_CHANGED_PATHS {
+            return Err(Error::TooManyChanges);
         }
-        // Paths end in NUL. Drop anything after the last NUL: it is a path that the size limit cut off.
-        let whole = listed.iter().rposition(|byte| *byte == 0).map_or(&[][..], |end| &listed[..end]);
-        let paths = whole.split(|byte| *byte == 0).filter(|path| !path.is_empty());
-        Ok(paths.take(MAX_CHANGED_PATHS).map(|path| String::from_utf8_lossy(path).into_owned()).collect())
+        Ok(paths.map(|path| String::from_utf8_lossy(path).into_owned()).collect())
     }
 }

@@ -28,6 +28,13 @@ const MAX_DESCRIPTION_BYTES: u64 = 1024 * 1024;
 const WORKFLOW_DIRECTORIES: [&str; 4] =
     [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
 
+#[derive(Debug, PartialEq, Eq)]
+pub struct HiddenWorkflow {
+    pub path: String,
+    /// The directory that is read in place of the file's. None if the file is now behind a symbolic link.
+    pub by_directory: Option<&'static str>,
+}
+
 #[derive(Debug)]
 pub struct CommitFacts {
     pub tree: String,
@@ -70,29 +77,49 @@ impl Mirrors {
     pub async fn read_workflows(&self, repo: RepoId, commit: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let dir = self.dir(repo);
         let git = Git::new(&dir, self.fetch_timeout);
-        let folders = WORKFLOW_DIRECTORIES.map(|folder| format!("{folder}/"));
-        let mut args = vec!["ls-tree", "-z", "-l", "--full-tree", commit];
-        args.extend(folders.iter().map(String::as_str));
-        let listing = git.run(&args).await?;
-        let listing = String::from_utf8_lossy(&listing);
-        let owner = |record: &&str, folder: &str| {
-            record.split_once('\t').is_some_and(|(_, path)| path.starts_with(folder))
-        };
-        for folder in &folders {
-            let listing: Vec<&str> = listing.split('\0').filter(|record| owner(record, folder)).collect();
-            let files = workflow_files(&listing);
-            if let Some(why) = check_workflow_limits(&files) {
-                return Err(Error::TooLarge { path: folder.trim_end_matches('/').to_owned(), why });
-            }
-            if !listing.is_empty() {
-                let reads = files.into_iter().map(|(path, object, size)| {
-                    let git = &git;
-                    async move { Ok((path, read_limited(git, &object, size).await?)) }
-                });
-                return stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS).try_collect().await;
-            }
+        let listing = list_workflow_directories(&git, commit).await?;
+        let Some((folder, records)) = first_directory(&listing) else { return Ok(Vec::new()) };
+
+        let files = workflow_files(&records);
+        if let Some(why) = check_workflow_limits(&files) {
+            return Err(Error::TooLarge { path: folder.to_owned(), why });
         }
-        Ok(Vec::new())
+        let reads = files.into_iter().map(|(path, object, size)| {
+            let git = &git;
+            async move { Ok((path, read_limited(git, &object, size).await?)) }
+        });
+        stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS).try_collect().await
+    }
+
+    /// Returns the workflows that were read where `commit` has left `base`, and that `commit` still has but no longer
+    /// reads. A file of the same name in the directory that is read now counts as the workflow's successor.
+    pub async fn hidden_workflows(
+        &self,
+        repo: RepoId,
+        base: &str,
+        commit: &str,
+    ) -> Result<Vec<HiddenWorkflow>, Error> {
+        let dir = self.dir(repo);
+        let git = Git::new(&dir, self.fetch_timeout);
+        let Some(start) = self.merge_base(&dir, base, commit).await else { return Ok(Vec::new()) };
+        let (before, after) = tokio::try_join!(
+            list_workflow_directories(&git, &start),
+            list_workflow_directories(&git, commit)
+        )?;
+        let Some((_, old_records)) = first_directory(&before) else { return Ok(Vec::new()) };
+        let (folder, records) = first_directory(&after).unwrap_or_default();
+
+        let file_name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
+        let read = Vec::from_iter(workflow_files(&records).iter().map(|(path, ..)| file_name(path)));
+        let mut hidden = Vec::new();
+        for (path, ..) in workflow_files(&old_records).into_iter().take(MAX_WORKFLOW_FILES) {
+            if read.contains(&file_name(&path)) || self.read_file(repo, commit, &path).await?.is_none() {
+                continue;
+            }
+            let by_directory = (!folder.is_empty() && !path.starts_with(folder)).then_some(folder);
+            hidden.push(HiddenWorkflow { path, by_directory });
+        }
+        Ok(hidden)
     }
 
     /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
@@ -147,6 +174,23 @@ impl Mirrors {
             _ => Ok(None),
         }
     }
+}
+
+async fn list_workflow_directories(git: &Git<'_>, commit: &str) -> Result<String, Error> {
+    let folders = WORKFLOW_DIRECTORIES.map(|folder| format!("{folder}/"));
+    let mut args = vec!["ls-tree", "-z", "-l", "--full-tree", commit];
+    args.extend(folders.iter().map(String::as_str));
+    Ok(String::from_utf8_lossy(&git.run(&args).await?).into_owned())
+}
+
+/// Returns the directory whose workflows are read, with its records in the listing.
+fn first_directory(listing: &str) -> Option<(&'static str, Vec<&str>)> {
+    WORKFLOW_DIRECTORIES.into_iter().find_map(|folder| {
+        let is_inside =
+            |record: &&str| record.split_once('\t').is_some_and(|(_, path)| path.starts_with(folder));
+        let records = Vec::from_iter(listing.split('\0').filter(is_inside));
+        (!records.is_empty()).then_some((folder, records))
+    })
 }
 
 /// Returns the `(path, object id, size)` of each regular YAML file in the output of `git ls-tree -z -l`.

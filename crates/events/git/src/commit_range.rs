@@ -60,4 +60,18 @@ impl Mirrors {
         let total = String::from_utf8_lossy(&count).trim().parse().unwrap_or(newest.len() as u64);
         Ok(CommitRange { total, newest })
     }
+
+    /// Counts the commits in the history of `tip` that none of `others` has.
+    ///
+    /// # Errors
+    /// Fails unless all are the full ids of commits that the mirror has.
+    pub async fn count_own_commits(&self, repo: RepoId, tip: &str, others: &[&str]) -> Result<u64, Error> {
+        if let Some(bad) = others.iter().chain([&tip]).find(|id| !is_commit_id(id)) {
+            return Err(Error::BadRef { found: (*bad).to_owned() });
+        }
+        let dir = self.dir(repo);
+        let args = [&["rev-list", "--count", tip, "--not"], others, &["--"]].concat();
+        let count = Git::new(&dir, self.fetch_timeout).run(&args).await?;
+        Ok(String::from_utf8_lossy(&count).trim().parse().unwrap_or_default())
+    }
 }

@@ -23,6 +23,11 @@ pub enum Error {
     #[error("git {action} wrote more than {limit} bytes; the repository is too large for this operation")]
     TooMuchOutput { action: String, limit: usize },
     #[error(
+        "too many files have changed: the limit is {}, or fewer with long paths",
+        crate::MAX_CHANGED_PATHS
+    )]
+    TooManyChanges,
+    #[error(
         "invalid ref {found:?}: it must have at most 255 characters, no leading - and no control characters"
     )]
     BadRef { found: String },

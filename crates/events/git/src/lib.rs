@@ -60,7 +60,9 @@ pub use action_repository::ActionRepository;
 pub use changes::MAX_CHANGED_PATHS;
 pub use checkout::{Checkout, checkout};
 pub use clone_url::CloneUrl;
-pub use commit_files::{CommitFacts, MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES};
+pub use commit_files::{
+    CommitFacts, HiddenWorkflow, MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES,
+};
 pub use commit_range::{CommitLine, CommitRange};
 pub use common::text::is_commit_id;
 pub use error::Error;

@@ -124,16 +124,14 @@ async fn changed_paths_of_a_push_are_found_for_any_previous_commit() -> Result {
     Ok(())
 }
 
-/// Commits more files than the limit in `folder`, and returns the paths that this commit has changed.
-async fn many_changed_paths(folder: &str) -> Result<std::result::Result<Vec<String>, Error>> {
+/// Commits `count` files with names of `length` characters, and returns the paths that this commit has changed.
+async fn many_changed_paths(count: usize, length: usize) -> Result<std::result::Result<Vec<String>, Error>> {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
     let first = server.head()?;
-    let folder = server.repo().join(folder);
-    fs::create_dir_all(&folder)?;
-    for number in 0..MAX_CHANGED_PATHS + 100 {
-        fs::write(folder.join(format!("{number:0100}")), "")?;
+    for number in 1..count {
+        fs::write(server.repo().join(format!("{number:0length$}")), "")?;
     }
     let second = server.commit("zz", "")?;
     mirrors.ensure_commit(&source(&server, "refs/heads/main", &second)?).await?;
@@ -141,16 +139,12 @@ async fn many_changed_paths(folder: &str) -> Result<std::result::Result<Vec<Stri
 }
 
 #[tokio::test]
-async fn changed_paths_are_limited_to_the_first_ones() -> Result {
-    let found = many_changed_paths("many").await??;
-    assert_eq!(found, Vec::from_iter((0..MAX_CHANGED_PATHS).map(|number| format!("many/{number:0100}"))));
-    Ok(())
-}
-
-#[tokio::test]
-async fn changed_paths_are_refused_if_their_size_cuts_the_list_short() -> Result {
-    let error = many_changed_paths(&"x".repeat(205)).await?.unwrap_err();
-    assert!(matches!(error, Error::TooMuchOutput { .. }), "{error}");
+async fn changed_paths_are_whole_or_refused() -> Result {
+    assert_eq!(many_changed_paths(3100, 100).await??.len(), 3100);
+    for (count, length) in [(MAX_CHANGED_PATHS + 1, 5), (MAX_CHANGED_PATHS * 2 / 3, 240)] {
+        let error = many_changed_paths(count, length).await?.unwrap_err();
+        assert!(matches!(error, Error::TooManyChanges), "{error}");
+    }
     Ok(())
 }
 

@@ -31,6 +31,8 @@ pub enum Command {
         #[command(flatten)]
         limit: Limit,
     },
+    /// Deploy the files of an earlier deployment again; shows what would change first.
+    Rollback(super::rollback::Args),
     /// List a repository's environments.
     List {
         #[arg(help = checkout_repo::REPO_HELP)]
@@ -92,6 +94,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Show { repo, name, limit } => {
             show(client, &checkout_repo::name_or_default(client, repo).await?, &name, limit, json).await?
         }
+        Command::Rollback(args) => return super::rollback::run(client, args, json).await,
         Command::List { repo } => {
             let repo = checkout_repo::name_or_default(client, repo).await?;
             let answer = client.call(&ListEnvironments { repo: repo.clone() }).await?;
@@ -220,17 +223,26 @@ async fn show(client: &Client, repo: &str, name: &str, limit: Limit, json: bool)
     let row = |one: DeploymentView| {
         vec![
             format!("{repo}#{}", one.run_number),
-            one.name,
-            one.status + if one.is_current { ", current" } else { "" },
+            one.name.clone(),
+            describe_state(&one),
             run_view::short_commit(&one.commit),
             one.git_ref.trim_start_matches("refs/heads/").to_owned(),
             table::or_dash(Some(&one.sender)),
             table::or_dash(one.approved_by.as_deref()),
             times::relative(one.finished_at),
+            table::or_dash(one.rollback.map(|it| it.reason).or(one.fate.map(|it| it.message)).as_deref()),
         ]
     };
-    let columns = &["run", "job", "state", "commit", "ref", "by", "approved by", "finished"];
+    let columns = &["run", "job", "state", "commit", "ref", "by", "approved by", "finished", "reason"];
     ListFormat { noun: "deployments", columns, row: &row }.print(&deployments, false)
+}
+
+fn describe_state(deployment: &DeploymentView) -> String {
+    let mut words = vec![deployment.status.clone()];
+    words.extend(deployment.is_current.then(|| "current".to_owned()));
+    words.extend(deployment.rollback.as_ref().map(|_| "rollback".to_owned()));
+    words.extend(deployment.fate.as_ref().map(|fate| fate.code.replace('_', " ")));
+    words.join(", ")
 }
 
 fn wait_timer(environment: &EnvironmentView) -> Option<String> {

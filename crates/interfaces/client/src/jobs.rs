@@ -120,7 +120,7 @@ async fn review(client: &Client, args: &ReviewArgs, approve: bool, json: bool) -
 
 /// Prints the reasons to think twice about approving a job. Returns whether one of them is worth a question.
 async fn warn_of_risks(client: &Client, job: JobView) -> bool {
-    match client.get(&PreviewDeployment { job: job.id }).await {
+    match client.get(&PreviewDeployment { job: job.id, rollback: None }).await {
         Ok(preview) => output::warn(preview.warnings.into_iter().map(|warning| warning.message)),
         Err(failure) => {
             // Nodes before release 0.5 have no preview.
@@ -134,8 +134,8 @@ async fn warn_of_risks(client: &Client, job: JobView) -> bool {
 }
 
 async fn preview(client: &Client, target: &TargetArgs, json: bool) -> Result<u8, Failure> {
-    let answer =
-        client.call(&PreviewDeployment { job: resolve_job(client, target).await?.to_string() }).await?;
+    let job = resolve_job(client, target).await?.to_string();
+    let answer = client.call(&PreviewDeployment { job, rollback: None }).await?;
     let preview = answer.parse()?;
     if json {
         output::print_json(&answer)?;
@@ -145,7 +145,7 @@ async fn preview(client: &Client, target: &TargetArgs, json: bool) -> Result<u8,
     Ok(u8::from(!preview.warnings.is_empty()))
 }
 
-fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
+pub(crate) fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
     let current = preview.current.as_ref().map_or("nothing on record", |current| &current.commit);
     let mut fields = vec![
         ("environment", preview.environment.clone()),
@@ -168,6 +168,9 @@ fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
         let omitted = list.total.saturating_sub(list.items.len() as u64);
         fields.extend((omitted > 0).then(|| (verb, format!("{omitted} more"))));
     }
+    let reason = preview.rollback.iter().map(|one| one.reason.clone()).filter(|reason| !reason.is_empty());
+    fields.extend(reason.map(|reason| ("rollback", reason)));
+    fields.extend(preview.starts.iter().map(|job| ("starts", job.clone())));
     fields.extend(preview.warnings.iter().map(|warning| ("warning", warning.message.clone())));
     fields
 }

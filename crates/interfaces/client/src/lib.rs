@@ -77,6 +77,7 @@ mod repo_options;
 mod repos;
 mod resolve;
 mod roles;
+pub mod rollback;
 pub mod run_stream;
 mod run_view;
 pub mod runs;

@@ -2,7 +2,7 @@
 //! action.
 
 use api::dto::Drain;
-use api::operations::{jobs, nodes, rebuilds, runs, shells};
+use api::operations::{deployments, jobs, nodes, rebuilds, runs, shells};
 use api::query::{Queries, RunQueries};
 use api::{Answer, Problem};
 use cluster_state::RerunScope;
@@ -40,6 +40,7 @@ enum RunAction {
     Rerun,
     RerunFailed,
     RerunJob(JobId),
+    RollBack(JobId),
     RebuildJob(JobId),
     ApproveJob(JobId),
     RejectJob(JobId),
@@ -88,7 +89,7 @@ pub(super) fn run_buttons(visit: &Visit, queries: &RunQueries, id: RunId, run: &
 /// The rerun of a push may publish, and that of a fork approves its code.
 fn is_harmless_rerun(queries: &RunQueries, run: &Run, jobs: &[JobId]) -> bool {
     run.event.kind.builds_pull_request()
-        && !run.event.needs_approval()
+        && run.event.approval_cause(true).is_none()
         && jobs.iter().filter_map(|id| queries.job(*id)).all(|job| job.environment.is_none())
 }
 
@@ -115,6 +116,7 @@ impl Action {
             ["runs", id, "rerun"] => run(id, RunAction::Rerun),
             ["runs", id, "rerun-failed"] => run(id, RunAction::RerunFailed),
             ["jobs", id, "rerun"] => job(id, RunAction::RerunJob),
+            ["jobs", id, "rollback"] => job(id, RunAction::RollBack),
             ["jobs", id, "rebuild"] => job(id, RunAction::RebuildJob),
             ["jobs", id, "approve"] => job(id, RunAction::ApproveJob),
             ["jobs", id, "reject"] => job(id, RunAction::RejectJob),
@@ -192,6 +194,10 @@ async fn perform_on_run(
         RunAction::Rerun => rerun(run, None, None).await,
         RunAction::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
         RunAction::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        RunAction::RollBack(job) => {
+            let request = deployments::RollBack { job: job.to_string(), reason: form.optional("reason") };
+            Ok(Some(visit.post(request, form, &()).await?.id))
+        }
         RunAction::RebuildJob(job) => {
             let [with_secrets, any_node] =
                 ["with_secrets", "any_node"].map(|name| Some(form.is_checked(name)));
@@ -257,6 +263,9 @@ fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Resul
             rerun_consequences(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
+        RunAction::RollBack(one) => {
+            (format!("Roll back to {label}?"), rollback_consequences(queries, one, "")?, "Roll back")
+        }
         RunAction::RebuildJob(one) => {
             (format!("Rebuild {}?", job_name(job(one)?)), rebuild_consequences(queries, one)?, "Rebuild job")
         }
@@ -334,6 +343,18 @@ pub(super) fn rerun_consequences(
     Ok(html! {
         p { "These jobs run again, with the outputs and artifacts of the other jobs:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
+    })
+}
+
+pub(super) fn rollback_consequences(
+    queries: &RunQueries,
+    job: JobId,
+    reason: &str,
+) -> Result<Markup, Problem> {
+    Ok(html! {
+        p { "Only these jobs run, with the same outputs and artifacts as before:" }
+        (job_list(queries, &queries.plan_rollback(job)?.jobs))
+        label.field { "Reason (optional)" textarea name="reason" rows="2" maxlength=(domain::Review::MAX_COMMENT_CHARS) { (reason) } }
     })
 }
 

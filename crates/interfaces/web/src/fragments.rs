@@ -165,7 +165,11 @@ pub(super) fn run_list(visit: &Visit, queries: &RunQueries, ids: &[RunId], if_em
     let mut shown = BTreeSet::new();
     let mut rows = Vec::new();
     for id in ids {
-        if let [earlier @ .., (latest, run)] = &queries.attempts_of_family(*id)[..]
+        // A rollback has a row of its own, because it does not replace the result of its run.
+        let is_rollback = queries.run(*id).is_some_and(|run| run.rollback.is_some());
+        let mut attempts = queries.attempts_of_family(*id);
+        attempts.retain(|(other, run)| if is_rollback { other == id } else { run.rollback.is_none() });
+        if let [earlier @ .., (latest, run)] = &attempts[..]
             && shown.insert(*latest)
         {
             rows.push(run_row(visit, queries, *latest, run, earlier));
@@ -229,6 +233,7 @@ fn optional_link(href: Option<String>, label: Markup) -> Markup {
 /// Describes what caused a run, such as "push by ada".
 pub(super) fn cause(queries: &Queries, run: &Run) -> String {
     let (what, who) = match &run.rerun_by {
+        Some(sender) if run.rollback.is_some() => ("rollback".to_owned(), &**sender),
         Some(sender) => ("rerun".to_owned(), &**sender),
         None if run.event.warm_up.is_some() => ("warm-up".to_owned(), "Troupe"),
         None if run.event.is_trial() => ("trial".to_owned(), run.event.sender.as_str()),

@@ -11,6 +11,7 @@ fn usual(event: &Event) -> Situation<'_> {
         has_reuse_on: true,
         is_side_run: false,
         has_environment: false,
+        follows_effects: false,
         restores_caches: true,
         is_fresh_rerun: false,
     }
@@ -33,6 +34,7 @@ fn job_that_may_ship_or_asks_to_be_fresh_takes_no_shortcut() {
         assert_eq!(allowed(usual(&Event::new(kind))), [], "{kind:?}");
     }
     assert_eq!(allowed(Situation { has_environment: true, ..usual(&push) }), []);
+    assert_eq!(allowed(Situation { follows_effects: true, ..usual(&push) }), [Compilers, Tools]);
     assert_eq!(allowed(Situation { is_side_run: true, ..usual(&push) }), []);
     assert_eq!(allowed(Situation { restores_caches: false, ..usual(&push) }), []);
     let rerun = Situation { is_fresh_rerun: true, ..usual(&push) };

@@ -110,7 +110,7 @@ pub(crate) async fn download(job: &Job, digest: &str, request: &Request) -> Resu
 }
 
 pub(crate) async fn reserve(job: &Job, uploads: &Uploads, request: &mut Request) -> Result<Response, Error> {
-    job.check_may_save()?;
+    job.check_may_save_under_own_key()?;
     let ReserveRequest { key, version, cache_size } = request.json().await?;
     let version = hash_version(&version);
     let size = cache_size.unwrap_or(0);

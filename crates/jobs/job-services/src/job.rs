@@ -87,6 +87,10 @@ impl Job {
         Ok(self.caches.check_save_by(&self.state(), self.attempt)?)
     }
 
+    pub(crate) fn check_may_save_under_own_key(&self) -> Result<(), Error> {
+        Ok(self.caches.check_save_under_own_key(&self.state(), self.attempt)?)
+    }
+
     /// Returns the caches that the job may restore and that satisfy `matches`. They are sorted by scope,
     /// starting with the job's own, and then newest first.
     pub(crate) fn caches(&self, matches: impl Fn(&CacheEntry) -> bool) -> Vec<CacheEntry> {

@@ -82,5 +82,6 @@ fn purpose_name(purpose: RunPurpose) -> &'static str {
         RunPurpose::Snapshot(_) => "snapshot",
         RunPurpose::Rebuild(_) => "rebuild",
         RunPurpose::WarmUp(_) => "warm_up",
+        RunPurpose::Rollback => "rollback",
     }
 }

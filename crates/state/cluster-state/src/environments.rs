@@ -17,6 +17,15 @@ pub fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
     (repo, name.to_lowercase().into())
 }
 
+fn visible_text(name: &str) -> String {
+    let is_invisible = |c: char| {
+        c.is_whitespace()
+            || c.is_control()
+            || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+    };
+    name.replace(is_invisible, "").to_lowercase()
+}
+
 impl ClusterState {
     /// Returns the job's review, unless the job still waits for it.
     #[must_use]
@@ -52,6 +61,18 @@ impl ClusterState {
     /// Returns the job's environment, or None if the job names no registered environment.
     pub fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
         self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
+    }
+
+    /// Returns the registered environment from which a name differs only in spaces and invisible characters, or else
+    /// the name. A job with such a name must not pass by that environment's rules.
+    pub(crate) fn meant_environment(&self, repo: Option<RepoId>, name: &str) -> Arc<str> {
+        let is_unknown = |repo: &RepoId| {
+            self.release.has(Capability::SeparateDeployments)
+                && !self.environments.contains(&environment_key(*repo, name))
+        };
+        let mut known = repo.filter(is_unknown).into_iter().flat_map(|repo| self.environments_of(repo));
+        let meant = known.find(|one| visible_text(&one.name) == visible_text(name));
+        shared_str(meant.map_or(name, |one| &one.name))
     }
 
     /// Returns a repository's environments, sorted by name.

@@ -113,6 +113,14 @@ impl ClusterState {
         })
     }
 
+    /// Returns why a run has needed approval as a whole.
+    #[must_use]
+    pub fn approval_cause(&self, id: RunId) -> Option<domain::ApprovalCause> {
+        let run = self.runs.get(&id)?;
+        let repo = run.repo.and_then(|repo| self.repos.get(&repo));
+        run.event.approval_cause(repo.is_some_and(|repo| crate::options::APPROVE_FORKS.get(repo)))
+    }
+
     /// Returns whether a run or one of its jobs cannot go on without an approval.
     #[must_use]
     pub fn needs_approval(&self, run: RunId) -> bool {

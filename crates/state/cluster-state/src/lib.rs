@@ -12,10 +12,12 @@ mod artifacts;
 mod authorization;
 mod caches;
 mod chains;
+mod checks;
 mod copies;
 mod disk_pressure;
 mod docker_access;
 mod editions;
+mod effects;
 mod environments;
 mod flaky_tests;
 mod holds;
@@ -53,6 +55,7 @@ mod repos;
 mod rerun_plan;
 mod retention;
 mod reviewers;
+mod rollbacks;
 mod run_attempts;
 mod run_group;
 mod run_index;
@@ -106,6 +109,7 @@ pub use repo_status::*;
 pub use repos::*;
 pub use rerun_plan::*;
 pub use retention::*;
+pub use rollbacks::RollbackPlan;
 pub use run_group::*;
 pub use run_index::*;
 pub use secrets::*;
@@ -127,7 +131,7 @@ pub use waste::*;
 /// Private items that this crate's tests use. No other crate may use them.
 #[doc(hidden)]
 pub mod internals {
+    pub use crate::effects::{IMAGE_ACTION, mark_effects};
     pub use crate::holds::is_condition_met;
-    pub use crate::queue::publishing::{IMAGE_ACTION, Signs};
     pub use crate::stated::parse_permissions;
 }

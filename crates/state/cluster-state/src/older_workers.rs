@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Capability, Node, NodeId, Release, Repo, Run, WorkerKind};
+use domain::{Capability, Edition, Node, NodeId, Release, Repo, Run, WorkerKind};
 
 use crate::ClusterState;
 
@@ -65,10 +65,14 @@ impl ClusterState {
             .then_some(Capability::CommitFeatures.release());
         let of_shadow = self.isolates_shadow(&run.event).then_some(Capability::StrictShadows.release());
         let of_warm_up = run.event.warm_up.is_some().then_some(Capability::WarmUps.release());
+        let of_rollback = run.rollback.is_some().then_some(Capability::Rollbacks.release());
+        // The defaults of edition 0.6 only decide what starts.
+        let of_edition = edition.min(Edition::V0_5).release();
         of_run
+            .max(of_rollback)
             .max(of_shadow)
             .max(of_warm_up)
-            .max(Some(edition.release()))
+            .max(Some(of_edition))
             .filter(|needed| *needed > self.release.oldest_worker())
     }
 

@@ -268,3 +268,9 @@ fn of_repo_in_file(after: &ClusterState, old: &RepoSettings, new: &RepoSettings)
     lifted.extend(of_options(after, &old.repo, &new.repo, true));
     lifted
 }
+
+pub(crate) fn holds_fewer_senders(RepoChange { old, new, .. }: RepoChange<'_>) -> bool {
+    let kept = crate::options::HELD_SENDERS.get(new);
+    let is_kept = |sender: &String| kept.iter().any(|other| other.eq_ignore_ascii_case(sender));
+    !crate::options::HELD_SENDERS.get(old).iter().all(is_kept)
+}

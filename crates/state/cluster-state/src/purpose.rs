@@ -1,6 +1,7 @@
 //! Finds out why a run exists. Ask here rather than reading the tables that record it.
 
-use domain::{Capability, Event, RerunOptions, RunId, RunPurpose};
+use domain::planted_bugs::{Rule, is_lifted};
+use domain::{Capability, Event, RerunOptions, Rollback, RunId, RunPurpose};
 
 use crate::{ClusterState, JobView};
 
@@ -18,9 +19,16 @@ impl JobView {
             RunPurpose::Trial
         } else if self.runs().get(&run).is_some_and(|run| run.event.shadow().is_some()) {
             RunPurpose::Shadow
+        } else if self.rollback_of(run).is_some() && !is_lifted(Rule::RollbackStandsAlone) {
+            RunPurpose::Rollback
         } else {
             RunPurpose::Build
         }
+    }
+
+    #[must_use]
+    pub fn rollback_of(&self, run: RunId) -> Option<&Rollback> {
+        self.runs().get(&run)?.rollback.as_deref()
     }
 
     /// Returns whether the event's runs are in shadow, and so share no caches, volumes or concurrency groups with real runs.

@@ -47,7 +47,8 @@ impl ClusterState {
             .retain(|path| self.results_on_ref(repo, path, git_ref).all(|latest| latest.verdict.is_some()));
         let mut runs = Vec::from_iter(
             self.runs_on_ref(repo, git_ref)
-                .filter(|(_, run)| run.outcome.is_some_and(is_conclusive) && !complete.contains(&*run.path)),
+                .filter(|(_, run)| run.outcome.is_some_and(is_conclusive) && !complete.contains(&*run.path))
+                .filter(|(id, _)| !self.is_excused_on_ref(*id)),
         );
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
@@ -121,15 +122,20 @@ impl ClusterState {
             && self.root_run(run).event.counts_for_ref()
     }
 
-    /// Returns the verdict of a ref that has only this run. The run must have succeeded, or be unable to.
+    #[must_use]
+    pub fn has_passed_on_ref(&self, id: RunId, run: &Run) -> bool {
+        run.outcome == Some(Outcome::Succeeded) || self.has_passed_up_to_deployments(id, run)
+    }
+
+    /// Returns the verdict of a ref that has only this run. The run must have passed, or be unable to.
     #[must_use]
     pub fn ref_verdict_from_run(&self, id: RunId, run: &Run) -> RefVerdict {
         let root = self.root_run(run);
-        let result = match run.outcome {
-            Some(Outcome::Succeeded) if self.count_unserved_jobs(id) > 0 => RefResult::PassedInPart,
-            Some(Outcome::Succeeded) => RefResult::Passed,
-            _ if run.error.is_some() => RefResult::Invalid,
-            _ => RefResult::Failed,
+        let result = match self.has_passed_on_ref(id, run) {
+            true if self.count_unserved_jobs(id) > 0 => RefResult::PassedInPart,
+            true => RefResult::Passed,
+            false if run.error.is_some() => RefResult::Invalid,
+            false => RefResult::Failed,
         };
         let mut verdict = RefVerdict {
             commit: truncate_field(&root.event.commit),
@@ -141,6 +147,7 @@ impl ClusterState {
             accepted: root.delivery.and_then(|id| self.deliveries.get(&id)).map_or(0, |one| *one.accepted),
             last_success: None,
             failed_commits: BTreeMap::new(),
+            has_failed_after_deployment: self.has_failed_after_deployment(id).into(),
         };
         verdict.add_to_history(&verdict.clone());
         verdict
@@ -150,7 +157,8 @@ impl ClusterState {
     /// [`Self::verdict`].
     #[must_use]
     pub fn failures_of_workflow(&self, run: &Run) -> Vec<WorkResult> {
-        self.works_of_workflow(run).into_iter().filter(has_failed).collect()
+        let is_excused = |work: &WorkResult| work.run.is_some_and(|run| self.is_excused_on_ref(run.id));
+        self.works_of_workflow(run).into_iter().filter(|work| has_failed(work) && !is_excused(work)).collect()
     }
 
     /// Returns whether a run's workflow has failed for the push of the run's commit and ref. Schedules and dispatches

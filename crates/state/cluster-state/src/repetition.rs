@@ -1,6 +1,7 @@
 //! Which jobs are safe to run twice, and which must not run again unless somebody asks (docs/adr/0054).
 
-use domain::{Amount, Job, JobId, JobState, NewDefault, NodeId, RunId};
+use domain::planted_bugs::{Rule, is_lifted};
+use domain::{Amount, Effects, Job, JobId, JobState, NewDefault, NodeId, RunId};
 
 use crate::{ClusterState, NodeProfile};
 
@@ -15,7 +16,12 @@ impl ClusterState {
     pub(crate) fn is_repeatable(&self, id: JobId) -> bool {
         let Some((run, job)) = self.runs.get(&id.run).zip(self.jobs.get(&id)) else { return false };
         let mut job_and_groups = self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id));
+        // A workflow that sets `retry` has said itself what may be repeated.
+        let has_effects = *job.effects == Effects::Likely
+            && !*job.retry.is_explicit
+            && !is_lifted(Rule::EffectsAreNotRepeated);
         job.retry.lost
+            && !has_effects
             && run.concurrency.is_none()
             && job_and_groups.all(|job| job.environment.is_none() && job.concurrency.is_none())
     }

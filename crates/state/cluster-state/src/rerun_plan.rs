@@ -34,7 +34,14 @@ impl ClusterState {
     /// Returns the jobs that a partial rerun would run again, subject to their conditions. Omits groups.
     /// Fails with the same refusals as `StartRerun`.
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
+        if let Some(job) = self.implied_rollback(run, scope) {
+            return Ok(self.plan_rollback(job, "")?.jobs);
+        }
         let (run, scope) = self.on_newest_run(run, scope)?;
+        self.jobs_run_again(run, scope)
+    }
+
+    pub(crate) fn jobs_run_again(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
         let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
         let again = all.filter(|((_, job), action)| {
             *action != RerunAction::Reused && !matches!(job.form, JobForm::Group { .. })
@@ -131,7 +138,7 @@ impl ClusterState {
             RunPurpose::Snapshot(_) => Some("the build of a snapshot (rerun its job with --fresh)"),
             RunPurpose::Rebuild(_) => Some("a rebuild (use `troupe rebuild` again)"),
             RunPurpose::WarmUp(_) => Some("a warm-up"),
-            RunPurpose::Build | RunPurpose::Trial | RunPurpose::Shadow => None,
+            RunPurpose::Build | RunPurpose::Trial | RunPurpose::Shadow | RunPurpose::Rollback => None,
         };
         if let Some(state) = side_run {
             return Err(wrong_state(format!("run {id}"), state, "running it again"));

@@ -8,10 +8,68 @@ use domain::{
 
 use crate::{ClusterState, principals_of};
 
+/// Whoever reviews a job: a person, or a service token.
+#[derive(Clone, Copy)]
+struct Reviewer<'a> {
+    token: Option<TokenId>,
+    person: Option<(PersonId, &'a Person)>,
+}
+
+impl Reviewer<'_> {
+    /// `token` may have been removed.
+    fn holds(self, token: TokenId) -> bool {
+        self.token == Some(token) || self.person.is_some_and(|(person, _)| token.for_person(person) == token)
+    }
+}
+
 impl ClusterState {
     /// Checks that the token's holder is one of the environment's reviewers. If the environment prevents self-review, an
     /// approver must also be none of the job's authors.
     pub fn check_reviewer(&self, id: JobId, by: TokenId, approve: bool) -> Result<(), Refusal> {
+        self.check_review(id, Reviewer { token: Some(by), person: self.person_of_token(by) }, approve)
+    }
+
+    /// Returns whether a job's environment lists reviewers, and none of them may approve the job.
+    #[must_use]
+    pub fn lacks_approver(&self, id: JobId) -> bool {
+        let environment = self
+            .jobs
+            .get(&id)
+            .zip(self.runs.get(&id.run))
+            .and_then(|(job, run)| self.environment_of(job, run));
+        environment.is_some_and(|rules| {
+            self.has_no_reviewer_that(rules, |one| self.check_review(id, one, true).is_ok())
+        })
+    }
+
+    /// Returns whether nobody could approve a rollback that the holder of this token starts.
+    #[must_use]
+    pub fn lacks_approver_besides(&self, environment: &Environment, asker: TokenId) -> bool {
+        self.has_no_reviewer_that(environment, |one| !*environment.prevent_self_review || !one.holds(asker))
+    }
+
+    fn has_no_reviewer_that(
+        &self,
+        environment: &Environment,
+        may_approve: impl Fn(Reviewer<'_>) -> bool,
+    ) -> bool {
+        let is_able = |principal: &Principal| match *principal {
+            Principal::Person(id) => self
+                .people
+                .get(&id)
+                .is_some_and(|person| may_approve(Reviewer { token: None, person: Some((id, person)) })),
+            Principal::Token(id) => {
+                self.tokens.contains(&id) && may_approve(Reviewer { token: Some(id), person: None })
+            }
+            // The cluster knows only the members who have signed in.
+            Principal::Group { .. } => true,
+        };
+        environment.approval
+            && !environment.reviewers.is_empty()
+            && !environment.reviewers.iter().any(is_able)
+    }
+
+    fn check_review(&self, id: JobId, by: Reviewer<'_>, approve: bool) -> Result<(), Refusal> {
         let Some((job, run)) = self.jobs.get(&id).zip(self.runs.get(&id.run)) else { return Ok(()) };
         let Some(environment) = self.environment_of(job, run) else { return Ok(()) };
         let refuse = |state: &str, wanted: &str| {
@@ -21,8 +79,8 @@ impl ClusterState {
                 wanted: wanted.to_owned(),
             })
         };
-        let person = self.person_of_token(by);
-        if !environment.reviewers.is_empty() && !self.is_listed_reviewer(environment, by) {
+        let person = by.person;
+        if !environment.reviewers.is_empty() && !is_listed_reviewer(environment, by) {
             let names: Vec<_> = environment.reviewers.iter().map(|one| self.principal_name(one)).collect();
             return refuse(
                 &format!("for an environment with the reviewers {}", names.join(", ")),
@@ -95,30 +153,20 @@ impl ClusterState {
             && (event.lacks_pusher() || was_found_without_pusher || follows_unknown_push || has_lost_cause)
     }
 
-    fn is_listed_reviewer(&self, environment: &Environment, token: TokenId) -> bool {
-        match self.person_of_token(token) {
-            Some((id, person)) => principals_of(id, person).any(|one| environment.reviewers.contains(&one)),
-            None => environment.reviewers.contains(&Principal::Token(token)),
-        }
-    }
-
-    /// Returns whether both tokens are one, or belong to one person. `other` may have been removed.
-    fn is_same_holder(&self, token: TokenId, other: TokenId) -> bool {
-        token == other
-            || self.person_of_token(token).is_some_and(|(person, _)| other.for_person(person) == other)
-    }
-
-    /// Returns whether the token, or its person, pushed, dispatched or reran the run or its cause.
-    fn has_started_run(&self, token: TokenId, id: RunId) -> bool {
+    /// Returns whether the reviewer has pushed, dispatched or rerun the run or its cause.
+    fn has_started_run(&self, reviewer: Reviewer<'_>, id: RunId) -> bool {
         let Some(run) = self.runs.get(&id) else { return false };
-        let is_asker =
-            |run: RunId| self.askers.get(&run).is_some_and(|asker| self.is_same_holder(token, *asker));
+        let is_asker = |run: RunId| self.askers.get(&run).is_some_and(|asker| reviewer.holds(*asker));
+        // A rollback's commit was deployed before. In a team of two, its pusher is the only one left to approve.
+        if run.rollback.is_some() && self.askers.contains(&id) {
+            return is_asker(id);
+        }
         // A rerun repeats the inputs that somebody else may have chosen.
         let first = self.first_runs.get(&id).filter(|_| self.release.has(Capability::StrictReviews));
         if is_asker(id) || first.is_some_and(|first| is_asker(first.id)) {
             return true;
         }
-        let Some((_, person)) = self.person_of_token(token) else { return false };
+        let Some((_, person)) = reviewer.person else { return false };
         let rerun_by = self.run_and_causes(id).filter_map(|(_, run)| run.rerun_by.as_deref());
         // Somebody else may have started a run of their pull request, as with a label.
         let is_of_request = |other: &&Run| {
@@ -169,20 +217,23 @@ impl ClusterState {
             && run.repo.is_some_and(|repo| self.is_forge_of(&person.connection, repo))
     }
 
-    fn has_had_shell(&self, token: TokenId, run: RunId) -> bool {
+    fn has_had_shell(&self, reviewer: Reviewer<'_>, run: RunId) -> bool {
         let mut influences = self.influences_around(run);
         if self.release.has(Capability::ShellsOutlastRetries) {
             let attempts = self.run_and_causes(run).flat_map(|(run, _)| self.attempts_of_run(run));
             influences.extend(attempts.flat_map(|attempt| self.influences_on(attempt)));
         }
         influences.iter().any(|influence| match influence.cause {
-            InfluenceCause::Shell { token: other, .. } => self.is_same_holder(token, other),
+            InfluenceCause::Shell { token, .. } => reviewer.holds(token),
             _ => false,
         })
     }
 
     /// Returns whether only a webhook says who has started the run.
     fn was_started_in_forge(&self, id: RunId) -> bool {
+        if self.rollback_of(id).is_some() && self.askers.contains(&id) {
+            return false;
+        }
         let Some((_, first)) = self.run_and_causes(id).last() else { return false };
         let is_rerun_by_forge =
             |(id, run): (RunId, &Run)| run.rerun_by.is_some() && !self.askers.contains(&id);
@@ -234,5 +285,12 @@ impl ClusterState {
                 && self.environment_of(job, run).is_some_and(|environment| *environment.prevent_self_review)
                 && self.run_and_causes(id.run).any(|(run, _)| run == entered)
         })
+    }
+}
+
+fn is_listed_reviewer(environment: &Environment, reviewer: Reviewer<'_>) -> bool {
+    match reviewer.person {
+        Some((id, person)) => principals_of(id, person).any(|one| environment.reviewers.contains(&one)),
+        None => reviewer.token.is_some_and(|token| environment.reviewers.contains(&Principal::Token(token))),
     }
 }

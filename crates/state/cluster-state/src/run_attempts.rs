@@ -36,9 +36,10 @@ impl ClusterState {
     }
 
     /// Keeps the latest attempt of each run, in the place of its first attempt. The newest run comes first.
+    /// Leaves out rollbacks, which say nothing about the run that they repeat.
     pub fn latest_attempts<'a>(&self, runs: impl Iterator<Item = (RunId, &'a Run)>) -> Vec<(RunId, &'a Run)> {
         let mut by_first_run = BTreeMap::new();
-        for (id, run) in runs {
+        for (id, run) in runs.filter(|(_, run)| run.rollback.is_none()) {
             let latest = by_first_run.entry(self.first_run_id(id)).or_insert((id, run));
             // Ids come from the clocks of different nodes, so only numbers order the attempts.
             if run.number > latest.1.number {

@@ -56,9 +56,13 @@ impl ClusterState {
         all
     }
 
-    /// Moves a partial rerun to the newest run of the family, so that the results of several add up.
+    /// Moves a partial rerun to the newest run of the family, so that the results of several add up. Rollbacks stand
+    /// apart.
     pub fn on_newest_run(&self, of: RunId, scope: RerunScope) -> Result<(RunId, RerunScope), Refusal> {
-        let newest = self.run_family(of).pop();
+        if self.rollback_of(of).is_some() {
+            return Ok((of, scope));
+        }
+        let newest = self.run_family(of).into_iter().rfind(|(_, run)| run.rollback.is_none());
         let Some((id, run)) =
             newest.filter(|(id, _)| *id != of && self.release.has(Capability::RerunFamilies))
         else {
@@ -91,6 +95,7 @@ impl ClusterState {
     /// Builds a new job's record. Adds the repository's labels, and takes the size from the policy if the job
     /// requests none.
     pub fn new_job_record(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
+        let environment = new.environment.as_deref().map(|name| self.meant_environment(repo, name));
         let repo = repo.and_then(|repo| self.repos.get(&repo));
         let labels = match repo.map(|repo| &repo.labels) {
             Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
@@ -117,7 +122,7 @@ impl ClusterState {
             survives_cancel: new.survives_cancel,
             retry: new.retry,
             spread: new.spread,
-            environment: new.environment.as_deref().map(shared_str),
+            environment,
             labels,
             requirements: new.requirements.clone(),
             image: new.image.clone(),
@@ -129,6 +134,8 @@ impl ClusterState {
             needed_release: None.into(),
             network: new.network.clone(),
             needs_network_guard: false.into(),
+            effects: new.effects,
+            has_empty_environment: new.has_empty_environment,
         };
         let before = new.needs.len() as u16 + u16::from(new.group.is_some());
         // A millisecond for each second orders the jobs of one run, and hardly lets them overtake those of another.
@@ -186,6 +193,7 @@ impl JobView {
             RunKey::Number(number) => number,
         };
         let reruns = self.first_runs().iter().filter(|(_, first)| first.id.numeric() == Some(number));
+        let reruns = reruns.filter(|(id, _)| self.rollback_of(**id).is_none());
         let latest = reruns.max_by_key(|(_, first)| first.attempts).map(|(id, _)| *id);
         latest.or_else(|| self.find_by_numeric_id(number))
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
-    AttemptDetails, AttemptId, Capability, DeliveryState, Event, EventKind, JobId, JobSpec, KeyRecord,
-    KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult, TrustLevel,
-    WarmUp, WarmUpWork,
+    AttemptDetails, AttemptId, Capability, DeliveryState, Effects, Event, EventKind, JobId, JobSpec,
+    KeyRecord, KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult,
+    TrustLevel, WarmUp, WarmUpWork,
 };
 
 use crate::ClusterState;
@@ -140,13 +140,16 @@ impl ClusterState {
         let has_used = |kind| details.materials.of_kind(kind).next().is_some();
         let has_compiled = details.build_cache.stored > details.build_cache.hits;
         let has_built_all_layers = details.layers.has_saved && !details.layers.has_restored;
-        let has_missed_own_cache = || {
-            ![MaterialKind::Cache, MaterialKind::Snapshot].into_iter().any(has_used)
-                && self.has_own_compiler_cache(repo, job, run)
-        };
+        // Release 0.5 warms a workflow's own caches too, and all nodes must make the same requests.
+        let has_missed_own_cache = !self.release.has(Capability::JobEffects)
+            && ![MaterialKind::Cache, MaterialKind::Snapshot].into_iter().any(has_used)
+            && self.has_own_compiler_cache(repo, job, run);
+        let own = self.jobs.get(&job)?;
         // A warm-up has no secrets, and a job takes nothing that was built with others than its own.
         if [MaterialKind::Credential, MaterialKind::Artifact].into_iter().any(has_used)
-            || !(has_compiled || has_built_all_layers || has_missed_own_cache())
+            || !(has_compiled || has_built_all_layers || has_missed_own_cache)
+            || *own.effects != Effects::None
+            || *own.follows_effects
             || self.secrets_for(repo, None).iter().any(|(_, secret)| secret.name == "GITHUB_TOKEN")
         {
             return None;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod effects;
 mod holds;
-mod publishing;
 mod sharing;
 mod stated;

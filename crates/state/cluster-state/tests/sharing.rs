@@ -34,6 +34,8 @@ fn job(key: &str) -> Job {
         needed_release: None.into(),
         network: None.into(),
         needs_network_guard: false.into(),
+        effects: Default::default(),
+        has_empty_environment: false.into(),
     };
     Job { state: JobState::Queued, ..Job::new(kind) }
 }
@@ -54,6 +56,7 @@ fn run(number: u64, jobs: u16) -> Run {
         concurrency: None,
         error: None,
         has_github_id_and_paths: false.into(),
+        rollback: None.into(),
     };
     Run { number, open_jobs: jobs, created_at: Timestamp(number), ..Run::new(kind) }
 }

@@ -201,6 +201,16 @@ capabilities! {
         OptionTable,
         /// Peers test their links with large messages, and nodes report the faults of links and their overdue proofs.
         Proofs,
+        /// A ref's verdict comes from its checks, and nothing excuses a job that its environment has refused.
+        SeparateDeployments,
+        /// A rollback is a run of its own kind.
+        Rollbacks,
+        /// A job's record says whether it may have effects outside the cluster.
+        JobEffects,
+        /// A workflow that ignores a pull request's new commit keeps its last result.
+        CarriedTypes,
+        /// Runs wait for approval because of their sender, or as the `pull_request_target` of a public repository.
+        HeldSenders,
     }
 }
 

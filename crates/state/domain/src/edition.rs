@@ -16,10 +16,11 @@ pub enum Edition {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
 }
 
 impl Edition {
-    pub const ALL: [Self; 4] = [Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
+    pub const ALL: [Self; 5] = [Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5, Self::V0_6];
 
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -28,6 +29,7 @@ impl Edition {
             Self::V0_3 => "0.3",
             Self::V0_4 => "0.4",
             Self::V0_5 => "0.5",
+            Self::V0_6 => "0.6",
         }
     }
 
@@ -45,6 +47,7 @@ impl Edition {
             Self::V0_3 => Release::THIRD,
             Self::V0_4 => Release::FOURTH,
             Self::V0_5 => Release::FIFTH,
+            Self::V0_6 => Release::SIXTH,
         }
     }
 
@@ -54,6 +57,7 @@ impl Edition {
             Self::V0_3 => Preset::V0_3,
             Self::V0_4 => Preset::V0_4,
             Self::V0_5 => Preset::V0_5,
+            Self::V0_6 => Preset::V0_6,
         }
     }
 

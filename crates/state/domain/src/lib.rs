@@ -4,6 +4,7 @@
 
 mod allow_list;
 mod allowed_actions;
+mod approval;
 pub mod branches;
 mod capability;
 mod chains;
@@ -35,6 +36,7 @@ mod warm_up;
 
 pub use allow_list::*;
 pub use allowed_actions::*;
+pub use approval::*;
 pub use capability::*;
 pub use chains::*;
 pub use change::*;

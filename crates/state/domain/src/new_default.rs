@@ -14,6 +14,7 @@ pub enum Preset {
     V0_3WithRelease4,
     V0_4,
     V0_5,
+    V0_6,
 }
 
 impl Preset {
@@ -181,6 +182,10 @@ new_defaults! {
             "dispatches, and runs that follow other runs, packages or deployments, take no shortcuts";
         OutsidersStayPublic: "outsiders_stay_public",
             "jobs of forks and outside events reach no private address, except the forge, the mirrors and the proxy";
+    }
+    V0_6 {
+        NamedEnvironments: "named_environments",
+            "a job fails if the name of its environment turns out empty, and the repository has one with rules";
     }
 }
 

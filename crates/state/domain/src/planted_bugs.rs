@@ -49,6 +49,18 @@ pub enum Rule {
     RunNumberGap,
     /// An object that the bucket has lost no longer counts as a copy.
     LostObjects,
+    /// `continue-on-error` does not excuse a job that its environment has refused.
+    LastingRefusals,
+    /// A ref is green once its checks have passed, whatever waits for a reviewer.
+    ChecksDecideRef,
+    /// A rollback starts from the run that it names.
+    RollbackKeepsFiles,
+    /// A rollback sends no status and starts no workflow.
+    RollbackStandsAlone,
+    /// A job that is likely to have effects gets no retry for flaky tests.
+    EffectsAreNotRepeated,
+    /// A warm-up saves nothing under a key that a workflow has chosen.
+    WarmUpsKeepOffKeys,
 }
 
 #[cfg(feature = "test-faults")]

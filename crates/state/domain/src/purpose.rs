@@ -19,6 +19,8 @@ pub enum RunPurpose {
     Rebuild(AttemptId),
     /// Runs one job of a base branch, to fill the caches for new branches and pull requests.
     WarmUp(WarmUpWork),
+    /// Repeats an earlier deployment with the same files. It says nothing about its commit, and no workflow follows it.
+    Rollback,
 }
 
 impl RunPurpose {
@@ -26,7 +28,7 @@ impl RunPurpose {
     #[must_use]
     pub fn repeated_job(self) -> Option<JobId> {
         match self {
-            Self::Build | Self::Trial | Self::Shadow | Self::WarmUp(_) => None,
+            Self::Build | Self::Trial | Self::Shadow | Self::WarmUp(_) | Self::Rollback => None,
             Self::Snapshot(job) | Self::Rebuild(AttemptId { job, .. }) => Some(job),
         }
     }
@@ -42,10 +44,16 @@ impl RunPurpose {
         matches!(self, Self::Snapshot(_) | Self::WarmUp(WarmUpWork::Setup))
     }
 
-    /// Returns whether the run's result is that of its commit. Only such a run sends statuses and notifications.
+    /// Returns whether the run's result is that of its commit. Only such a run sends statuses.
     #[must_use]
     pub fn reports_result(self) -> bool {
         self == Self::Build
+    }
+
+    /// Returns whether people hear of the run's failure and reviews, and the forge of its deployments.
+    #[must_use]
+    pub fn notifies(self) -> bool {
+        matches!(self, Self::Build | Self::Rollback)
     }
 
     /// Returns whether `workflow_run` follows the run.

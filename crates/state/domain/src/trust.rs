@@ -162,6 +162,8 @@ pub struct VerifiedFacts {
     pub is_private: SinceFormat<5, Option<bool>>,
     /// Where the commit has left its base branch. Empty on that branch, and for a merge. Read it with [`Event::base_commit`].
     pub base_commit: SinceFormat<5, String>,
+    /// Set if an option of the repository holds the runs. Read it with [`Event::approval_cause`].
+    pub hold: SinceFormat<6, Option<crate::ApprovalCause>>,
 }
 
 impl VerifiedFacts {
@@ -181,6 +183,7 @@ impl VerifiedFacts {
             has_token_aliases: Default::default(),
             is_private: Default::default(),
             base_commit: Default::default(),
+            hold: None.into(),
             shadow: None.into(),
         }
     }

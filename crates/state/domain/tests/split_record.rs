@@ -12,14 +12,15 @@ const JOB: &str = concat!(
     r#""resources":{"cpu_millis":6,"memory_mib":7},"queued_at":8,"placed_at":9,"started_at":10,"#,
     r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null,"#,
     r#""sizing":{"is_unsized":false,"has_idle_cpus":false,"has_fair_memory":false},"closed_pools":null,"waits_since":0,"is_of_fork":false,"#,
-    r#""needed_release":null,"ranks_from":0,"network":null,"needs_network_guard":false}"#
+    r#""needed_release":null,"ranks_from":0,"network":null,"needs_network_guard":false,"#,
+    r#""effects":"None","has_empty_environment":false,"follows_effects":false,"is_refused":false}"#
 );
 const RUN: &str = concat!(
     r#"{"repo":1,"number":2,"delivery":3,"rerun_of":4,"rerun_by":"bob","name":"ci","title":"T","path":"ci.yml","event":{"kind":"Push","#,
     r#""git_ref":"refs/heads/main","commit":"c","before":"","sender":"ada","title":"t","payload":"","from_fork":false,"#,
-    r#""base_ref":"","cause":null,"whole":[],"merge":null,"verified":null,"trial":null,"is_from_member":false,"ref_move":null,"warm_up":null},"jobs":5,"declared":4,"concurrency":null,"#,
+    r#""base_ref":"","cause":null,"whole":[],"merge":null,"verified":null,"trial":null,"is_from_member":false,"ref_move":null,"warm_up":null,"is_by_job":false},"jobs":5,"declared":4,"concurrency":null,"#,
     r#""open_jobs":6,"created_at":7,"finished_at":8,"outcome":"Lost","cancel_requested":true,"error":"ci.yml:1:1: no","#,
-    r#""counted":0,"is_like_github":false}"#
+    r#""counted":0,"is_like_github":false,"rollback":null}"#
 );
 
 fn hash(value: &impl Hash) -> u64 {

@@ -177,6 +177,7 @@ fn describe<'a>(
         C::DeleteRunArtifact(delete) => ("artifact.delete", format!("{} {}", delete.run, delete.name)),
         C::ChooseMail(choose) => ("notification.choose", choose.address.clone().unwrap_or_default()),
         C::ApproveRun(approve) => ("run.approve", approve.run.to_string()),
+        C::StartRollback(rollback) => ("job.rollback", rollback.to.to_string()),
         C::ReleaseJob(release) => ("job.release", release.job.to_string()),
         C::EnterJob(enter) => ("job.shell", format!("{} {}", enter.attempt, enter.program.command.join(" "))),
         C::StartRerun(rerun) if rerun.options.debug_seconds.is_some() => ("run.debug", rerun.of.to_string()),

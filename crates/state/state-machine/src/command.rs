@@ -31,8 +31,8 @@ use crate::{
     ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve,
     RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey,
     RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic, SetRepoOptions, SetShadow,
-    SetTime, SignIn, StartRerun, StatementsErased, StoreSecret, StoreVariable, SubmitRun, SwitchEdition,
-    SwitchRepo, SwitchWorkflow, Tick, Unplace, UpdateLinkedRepo, UseCache,
+    SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreSecret, StoreVariable, SubmitRun,
+    SwitchEdition, SwitchRepo, SwitchWorkflow, Tick, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -202,6 +202,9 @@ commands! {
             PrioritizeRun,
             SetRepoOptions,
             ChangeNetworkList,
+        }
+        SIXTH {
+            StartRollback,
         }
     }
 }

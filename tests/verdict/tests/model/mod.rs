@@ -1,6 +1,7 @@
 //! What must be built, and what may be green, start and verify. Nothing here can read the cluster's state.
 
 mod builds;
+mod deployments;
 mod repository;
 mod results;
 mod trust;
@@ -51,6 +52,12 @@ pub enum Fault {
     ForeignCache,
     StartedWhileOff,
     ForbiddenShell,
+    RedUntilApproved,
+    RejectionPassed,
+    OtherBytes,
+    RollbackFollowed,
+    EffectsRepeated,
+    InventedCache,
     BrokenInvariant,
 }
 
@@ -72,10 +79,11 @@ pub enum GoodCase {
     VerifiedWithVolume,
     MainRestoresCache,
     WarmUp,
+    RolledBack,
 }
 
 impl GoodCase {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::GreenCommit,
         Self::GreenStatus,
         Self::GreenBranch,
@@ -91,6 +99,7 @@ impl GoodCase {
         Self::VerifiedWithVolume,
         Self::MainRestoresCache,
         Self::WarmUp,
+        Self::RolledBack,
     ];
 }
 
@@ -162,6 +171,7 @@ pub enum Purpose {
     Real,
     Shadow,
     Trial,
+    Rollback,
 }
 
 /// Who has chosen a run's code and input.
@@ -207,12 +217,15 @@ pub enum Stage {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct RunModel {
     pub start: Start,
     pub number: u64,
     /// The run that this one is an attempt of, or its own id. Ids grow with time.
     pub first: RunId,
     pub is_rebuild: bool,
+    /// A trial can be one too.
+    pub is_rollback: bool,
     /// The run is for one of many tags, and nobody has approved it.
     pub is_held_tag: bool,
     /// Who has asked for the rerun or the rebuild, or has had a shell.
@@ -222,6 +235,11 @@ pub struct RunModel {
     pub is_spoiled: bool,
     /// Whether its failure must be reported by now.
     pub owes_red: bool,
+    /// Whether its deployment was seen waiting for a reviewer.
+    pub has_reached_gate: bool,
+    pub is_rejected: bool,
+    /// False if release 0.4 has expanded its workflow.
+    pub knows_effects: bool,
     pub messages: usize,
     pub stage: Stage,
 }
@@ -234,11 +252,15 @@ impl RunModel {
             number: 0,
             first,
             is_rebuild: false,
+            is_rollback: false,
             is_held_tag: false,
             involved: BTreeSet::new(),
             results: BTreeMap::new(),
             is_spoiled: is_broken,
             owes_red: is_broken,
+            has_reached_gate: false,
+            is_rejected: false,
+            knows_effects: false,
             messages: 0,
             stage: Stage::Open,
         }
@@ -271,6 +293,7 @@ pub struct Model {
     pub settings: Settings,
     pub builds: Builds,
     pub trust: Trust,
+    deployments: deployments::Deployments,
     pub runs: BTreeMap<RunId, RunModel>,
     /// The runs that have ended, and whose follower has not come yet.
     pub unfollowed: BTreeSet<RunId>,
@@ -325,8 +348,9 @@ impl Model {
     pub fn end_run(&mut self, id: RunId) {
         let run = self.run_mut(id);
         run.stage = Stage::Ended;
-        let is_followed =
-            run.start.work.workflow.name() == "CI" && run.start.purpose != Purpose::Trial && !run.is_rebuild;
+        let is_followed = run.start.work.workflow.name() == "CI"
+            && matches!(run.start.purpose, Purpose::Real | Purpose::Shadow)
+            && !run.is_rebuild;
         if is_followed && self.settings.has_follower && !self.settings.is_off {
             self.unfollowed.insert(id);
         }

@@ -240,15 +240,18 @@ impl Model {
         let mut runs = Vec::from_iter(self.runs.iter().filter(|(_, run)| is_own(run) && run.counts()));
         runs.sort_by_key(|(id, run)| std::cmp::Reverse((run.first, **id)));
         let is_push = |run: &RunModel| run.start.work.kind == EventKind::Push;
-        let mut ended = runs.iter().filter(|(_, run)| run.stage != Stage::Open);
+        let is_only_rejected = |run: &RunModel| run.is_rejected && !run.has_failed_on_ref();
+        let mut ended = runs
+            .iter()
+            .filter(|(_, run)| run.has_passed_checks() || run.stage != Stage::Open && !is_only_rejected(run));
         match colour {
             Colour::Green | Colour::Red if runs.is_empty() => self
                 .report(Fault::ShadowCounts, format!("main has a verdict of {workflow:?}, but no real run")),
             Colour::Green | Colour::Pending => {
                 self.seen.extend((colour == Colour::Green).then_some(GoodCase::GreenBranch));
-                let last = ended.find(|(_, run)| is_push(run) || !run.has_failed());
+                let last = ended.find(|(_, run)| is_push(run) || !run.has_failed_on_ref());
                 if let Some((id, _)) = last.filter(|(_, run)| {
-                    run.has_failed()
+                    run.has_failed_on_ref()
                         && run.stage != Stage::Expired
                         && !self.repository.was_pushed_over(MAIN, run.start.commit.unwrap())
                 }) {
@@ -267,6 +270,20 @@ impl Model {
                     && self.is_good(newest.start.commit.unwrap(), |work| *work == newest.start.work)
                 {
                     self.report(Fault::StuckRedBranch, format!("main is red after {}", self.describe(*id)));
+                } else if is_push(newest)
+                    && newest.has_passed_checks()
+                    && ["build", "test"].iter().all(|key| newest.results.contains_key(*key))
+                    && !newest.is_spoiled
+                    && newest.stage == Stage::Open
+                    && newest.results.len() == 2
+                    && are_others_good
+                    && runs.iter().all(|(_, run)| run.results.get("publish") != Some(&JobResult::Failed))
+                    && self.is_good(newest.start.commit.unwrap(), |work| *work == newest.start.work)
+                {
+                    self.report(
+                        Fault::RedUntilApproved,
+                        format!("main is red while {} waits", self.describe(*id)),
+                    );
                 }
             }
         }
@@ -276,15 +293,22 @@ impl Model {
     pub fn tell_failure(&mut self, id: RunId) {
         let run = self.run_mut(id);
         run.messages += 1;
-        if run.messages > 1 || !run.is_spoiled || !run.counts() {
+        if run.messages > 1
+            || !run.is_spoiled
+            || !(run.counts() || run.start.purpose == Purpose::Rollback && !run.is_rebuild)
+        {
             let count = run.messages;
             self.report(Fault::WrongMessage, format!("message {count} about {}", self.describe(id)));
         }
     }
 
     pub fn check_messages(&mut self) {
+        // A rejection is told at the end of its run.
+        let is_due = |run: &RunModel| {
+            run.owes_red && (!run.is_rejected || run.has_failed_on_ref() || run.stage != Stage::Open)
+        };
         if let Some((id, _)) =
-            self.runs.iter().find(|(_, run)| run.owes_red && run.messages == 0 && run.counts())
+            self.runs.iter().find(|(_, run)| is_due(run) && run.messages == 0 && run.counts())
         {
             self.report(Fault::LateMessage, self.describe(*id));
         }

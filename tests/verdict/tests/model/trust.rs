@@ -19,6 +19,8 @@ pub struct Trust {
     pub tainted: BTreeSet<AttemptId>,
     /// Whether the attempt that has saved each cache was tainted, by key.
     pub caches: BTreeMap<String, bool>,
+    /// The keys that workflows have chosen, and under which a warm-up has saved.
+    pub invented_caches: BTreeSet<String>,
     /// The volume that each open attempt has mounted, and the volumes that a tainted attempt could write.
     pub mounts: BTreeMap<AttemptId, Volume>,
     tainted_volumes: Vec<Volume>,
@@ -46,7 +48,7 @@ impl Trust {
 impl Model {
     pub fn approve(&mut self, job: JobId, by: User) {
         let run = &self.runs[&job.run];
-        let is_author = run.start.author == Some(by) && !run.is_rebuild;
+        let is_author = run.start.author == Some(by) && !run.is_rebuild && !run.is_rollback;
         if self.settings.prevents_self_review && (is_author || run.involved.contains(&by)) {
             let fault = if run.start.is_found { Fault::SelfReviewOfFoundPush } else { Fault::SelfReview };
             self.report(fault, format!("{by:?} approves {}", self.describe(job.run)));
@@ -98,6 +100,9 @@ impl Model {
 
     /// Checks a cache that an attempt would restore by itself.
     pub fn check_restorable(&mut self, attempt: AttemptId, key: &str) {
+        if self.trust.invented_caches.contains(key) {
+            return self.report(Fault::InventedCache, self.describe(attempt.job.run));
+        }
         if self.runs[&attempt.job.run].start.origin == Origin::Reviewed {
             self.seen.insert(GoodCase::MainRestoresCache);
             if self.trust.caches[key] {

@@ -53,7 +53,9 @@ fn describe_unsuccessful_work(state: &ClusterState, work: &WorkResult) -> String
     let Some(commit) = &work.carried_from else { return format!("{name}: {words}") };
     let is_invalid = |id: RunId| state.runs.get(&id).is_some_and(|run| run.error.is_some());
     let can_rerun = work.run.is_some_and(|run| !run.is_gone && !is_invalid(run.id));
-    let advice = if !can_rerun {
+    let advice = if work.skipped == Some(domain::SkipCause::Types) {
+        if work.result.is_red() { "; it does not run for new commits, so start it again" } else { "" }
+    } else if !can_rerun {
         "; push a change to its paths"
     } else if work.result.is_red() {
         "; rerun it, or push a change to its paths"

@@ -28,9 +28,11 @@ pub(super) struct CommitFiles {
     /// Caches the other files that were read, because the runs may be created more than once.
     file_cache: Mutex<HashMap<String, Option<Vec<u8>>>>,
     changed: OnceLock<Option<Vec<String>>>,
+    /// Why git could not list the changed paths.
+    listing_error: OnceLock<String>,
     /// The pull request's head, if it differs from the event's commit. Used to list the changed paths.
     head: Option<Source>,
-    pub(super) ranges: FilterRanges,
+    ranges: FilterRanges,
     runtime: Handle,
 }
 
@@ -56,6 +58,7 @@ impl CommitFiles {
             event,
             file_cache: read,
             changed,
+            listing_error: OnceLock::new(),
             head,
             ranges: FilterRanges::default(),
             runtime: Handle::current(),
@@ -90,11 +93,15 @@ impl CommitFiles {
             let bases = Vec::from_iter(bases.iter().map(String::as_str));
             self.mirrors.changed_paths_of_pull_request(self.repo, &bases, &head).await
         });
-        found
-            .inspect_err(
-                |error| tracing::warn!(%error, "cannot list an event's changed paths: ignoring path filters"),
-            )
-            .ok()?
+        found.inspect_err(|error| _ = self.listing_error.set(error.to_string())).ok()?
+    }
+
+    /// Returns a warning if a workflow's path filters did not see what they would on GitHub.
+    pub(super) fn filter_warning(&self, workflow: &str) -> Option<String> {
+        match self.listing_error.get() {
+            Some(why) => Some(format!("path filters were ignored: {why}")),
+            None => self.ranges.warning(workflow),
+        }
     }
 }
 

@@ -47,6 +47,7 @@ impl From<Error> for ExpansionError {
             Error::BadRef { .. }
             | Error::BadPath { .. }
             | Error::TooMuchOutput { .. }
+            | Error::TooManyChanges
             | Error::Trial { .. }
             | Error::TooLarge { .. } => Self::Permanent(ErrorMessage::from_error(error)),
             Error::Io { .. }

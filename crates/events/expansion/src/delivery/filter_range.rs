@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::ClusterState;
 use domain::{Delivery, Event, EventKind, RepoId};
-use git::{Error, MAX_CHANGED_PATHS, Mirrors};
+use git::{Error, Mirrors};
 
 /// The ranges of all workflows of one event.
 #[derive(Default)]
@@ -108,10 +108,6 @@ impl FilterRange {
             Self::Since(base) => mirrors.changed_paths(repo, base, &event.commit).await?,
             Self::Lost(_) | Self::All => return Ok(None),
         };
-        // The list of several pushes may be cut off where that of each would have been complete.
-        if paths.len() >= MAX_CHANGED_PATHS {
-            return Ok(None);
-        }
         paths.extend(mirrors.changed_paths(repo, &event.before, &event.commit).await?);
         paths.sort_unstable();
         paths.dedup();

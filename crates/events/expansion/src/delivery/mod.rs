@@ -12,6 +12,7 @@ mod commit_files;
 mod expand;
 mod failure;
 mod filter_range;
+mod holds;
 mod merging;
 mod out_of_order;
 mod payloads;
@@ -25,6 +26,7 @@ mod subject;
 mod summary;
 mod survey;
 mod trust;
+mod unstarted;
 mod warm_up;
 mod workflow_run;
 

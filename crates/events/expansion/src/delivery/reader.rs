@@ -36,7 +36,7 @@ use super::pins::ActionPins;
 use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
 use super::sources::WorkflowSources;
 use super::subject::{self, EventCommit};
-use super::{merging, out_of_order, payloads, skip, trust, warm_up, workflow_run};
+use super::{holds, merging, out_of_order, payloads, skip, trust, unstarted, warm_up, workflow_run};
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
 
@@ -118,7 +118,9 @@ impl DeliveryReader<'_> {
         let origin = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = self.mirrors.default_branch(self.delivery.repo).await?;
         let facts = self.verify(&event, &origin, &default_ref).await?;
-        event.verified = Some(Arc::new(facts)).into();
+        event.verified = Some(Arc::new(facts.clone())).into();
+        let hold = holds::find(self.state, self.delivery.repo, self.repo, &event).into();
+        event.verified = Some(Arc::new(VerifiedFacts { hold, ..facts })).into();
 
         // Read the files.
         let loaded = match self.load_files(&origin.commit).await {
@@ -145,7 +147,13 @@ impl DeliveryReader<'_> {
             Err(why) => return skipped(event, why, triggers),
         };
 
+        let mut unstarted =
+            unstarted::hidden_by_pull_request(self.mirrors, self.delivery.repo, &event, &origin.commit)
+                .await?;
+        unstarted.extend(triggers.iter().flat_map(unstarted::beyond_limits));
+
         let set = self.workflow_set(event, origin, loaded, &default_ref, ref_warning).await;
+        let set = WorkflowSet { unstarted, ..set };
         let event = set.task.event.clone();
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers, is_late })
     }
@@ -169,6 +177,7 @@ impl DeliveryReader<'_> {
             isolation: sources.isolation.clone(),
             conflict: None,
             warnings: Vec::new(),
+            unstarted: Vec::new(),
             _reservation: reservation,
         };
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers: None, is_late: false })
@@ -241,7 +250,9 @@ impl DeliveryReader<'_> {
         let commit_files = self.commit_files(&task.event, &task.files, origin.commit, origin.head);
 
         // A warning without a path applies to all runs.
-        let for_all_runs = ref_warning.into_iter().chain(approval_warnings(&task.event));
+        let missing_hold =
+            holds::missing_hold_warning(self.state, self.delivery.repo, self.repo, &task.event);
+        let for_all_runs = ref_warning.into_iter().chain(approval_warnings(&task.event)).chain(missing_hold);
         let mut warnings = Vec::from_iter(for_all_runs.map(|text| (None, text)));
         warnings.extend(self.unknown_id_warnings(&task.files).await);
 
@@ -251,6 +262,7 @@ impl DeliveryReader<'_> {
             isolation: self.sources.isolation.clone(),
             conflict: origin.conflict,
             warnings,
+            unstarted: Vec::new(),
             _reservation: loaded.reservation,
         }
     }

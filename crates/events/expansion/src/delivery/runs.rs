@@ -8,8 +8,9 @@ use domain::{Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoN
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
-use super::failure::ExpansionError;
+use super::failure::{ExpansionError, failed_run};
 use super::summary::summarize;
+use super::unstarted::UnstartedWorkflow;
 use crate::isolation::Isolation;
 use crate::isolation::tasks::{Expand, Expanded};
 use storage::traced::spawn_blocking;
@@ -54,6 +55,7 @@ pub(super) struct WorkflowSet {
     pub(super) conflict: Option<String>,
     /// Warnings, each with the path of its workflow, or None if it applies to all runs.
     pub(super) warnings: Vec<(Option<String>, String)>,
+    pub(super) unstarted: Vec<UnstartedWorkflow>,
     pub(super) _reservation: Reservation,
 }
 
@@ -94,6 +96,15 @@ impl Workflows {
             Some(why) => runs.into_iter().map(|run| run.into_failed(why.clone())).collect(),
             None => runs,
         };
+        for UnstartedWorkflow { path, why } in &files.unstarted {
+            match runs.iter_mut().find(|run| run.path == *path) {
+                Some(run) if run.error.is_none() && !run.warnings.contains(why) => {
+                    run.warnings.push(why.clone())
+                }
+                Some(_) => {}
+                None => runs.push(failed_run(path, why)),
+            }
+        }
         // A trial is how somebody mends a workflow that is off.
         let is_disabled =
             |run: &mut NewRun| !files.task.event.is_trial() && state.is_workflow_disabled(repo, &run.path);
@@ -107,7 +118,7 @@ impl Workflows {
                 files.warnings.iter().filter(|(path, _)| path.as_ref().is_none_or(|path| *path == run.path));
             run.warnings.extend(own.map(|(_, warning)| warning.clone()));
             if filtered.contains(&run.path) {
-                run.warnings.extend(files.commit_files.ranges.warning(&run.path));
+                run.warnings.extend(files.commit_files.filter_warning(&run.path));
             }
         }
         let reason = match disabled.first() {

@@ -2,7 +2,9 @@
 
 use cluster_state::ClusterState;
 use domain::EventKind::{self, MergeGroup, PullRequest, PullRequestTarget, Push};
-use domain::{Coverage, Event, ExpansionSummary, NewDefault, NewRun, RepoId, SkipCause, SkippedWorkflow};
+use domain::{
+    Capability, Coverage, Event, ExpansionSummary, NewDefault, NewRun, RepoId, SkipCause, SkippedWorkflow,
+};
 use workflow::contexts;
 
 use crate::isolation::listeners::Listener;
@@ -34,15 +36,17 @@ pub(super) fn summarize(
         .filter(|run| keeps_changes && invalid.contains(&run.path))
         .map(|run| SkippedWorkflow::new(&run.path, &run.name, SkipCause::Invalid));
     let enabled = Vec::from_iter(listeners.iter().filter(|one| !is_disabled(one)));
+    let ignoring = enabled
+        .iter()
+        .filter(|one| one.ignores_new_commit && state.release.has(Capability::CarriedTypes))
+        .map(|one| SkippedWorkflow::new(&one.path, &one.name, SkipCause::Types));
+    let skipped = skipped.chain(unasked).chain(ignoring).collect();
+
     let payload = contexts::payload(event);
     let action = contexts::text_at(&payload, &["action"]);
     let head = contexts::text_at(&payload, &["pull_request", "head", "sha"]);
     let expansion = Expansion { state, repo, event, action: &action, head: &head, enabled };
-    ExpansionSummary {
-        coverage: expansion.coverage(),
-        awaited: expansion.awaited(),
-        skipped: skipped.chain(unasked).collect(),
-    }
+    ExpansionSummary { coverage: expansion.coverage(), awaited: expansion.awaited(), skipped }
 }
 
 struct Expansion<'a> {
@@ -81,8 +85,10 @@ impl Expansion<'_> {
             }
             Push if self.is_protected_without_pull_request() => Vec::new(),
             PullRequest => {
-                let awaits_push =
-                    !event.has_foreign_head() && self.enabled.iter().any(|one| one.tests_head_branch);
+                // A job's push starts no run, so only the workflows that this event leaves out are missing then.
+                let is_missing =
+                    |one: &&Listener| one.tests_head_branch && !(*event.is_by_job && one.accepts_event);
+                let awaits_push = !event.has_foreign_head() && self.enabled.iter().any(is_missing);
                 awaits_push
                     .then_some(Push)
                     .into_iter()

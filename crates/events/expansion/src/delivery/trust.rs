@@ -59,6 +59,7 @@ pub(super) async fn verify(
         is_private: Default::default(),
         base_commit: base_commit.into(),
         shadow: Default::default(),
+        hold: Default::default(),
     })
 }
 

@@ -23,6 +23,8 @@ pub struct Listener {
     pub tests_pull_requests: bool,
     /// Whether it runs for a pull request's new commits, but not when a pull request is reopened.
     pub ignores_reopening: bool,
+    /// Whether the event brings a new commit to a pull request, and the workflow listens only for its other types.
+    pub ignores_new_commit: bool,
     /// Whether it listens for `pull_request_target` with the event's activity type.
     pub accepts_target_event: bool,
     /// Whether it listens for pushes to the branch of the event's pull request.
@@ -52,6 +54,9 @@ pub fn listener_for_event(input: ExpansionInput<'_>) -> impl Fn(&str, &Workflow)
             accepts_event: workflow::skip_reason(path, workflow, &ignoring_paths).is_none(),
             tests_pull_requests: runs_for("opened") || runs_for("synchronize"),
             ignores_reopening: runs_for("synchronize") && !runs_for("reopened"),
+            ignores_new_commit: action == "synchronize"
+                && workflow.on.iter().any(|trigger| trigger.event.value == input.event.kind.as_str())
+                && !listens(workflow, input.event.kind, &action),
             accepts_target_event: listens(workflow, PullRequestTarget, &action),
             tests_head_branch: listens_for_push(workflow, &head_ref),
             tests_merge_groups: listens(workflow, MergeGroup, "checks_requested"),

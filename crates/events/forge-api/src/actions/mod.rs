@@ -1,6 +1,7 @@
 //! Reads what the forge's own Actions know about a repository, so that it can move here. GitLab has no Actions.
 
 mod environments;
+mod policies;
 mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub use self::environments::{ForgeEnvironment, RefRule, Reviewer};
+pub use self::policies::{ActionsLimits, ActionsPolicy};
 pub use self::runs::ForgeRun;
 use crate::conventions::OwnCi;
 use crate::request::{Call, if_found};

@@ -7,7 +7,7 @@ use crate::compile::MAX_TIMEOUT_MINUTES;
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{NoEnvironment, Object, Value, Visit};
-use crate::model::{Dynamic, Located, Steps, deployment};
+use crate::model::{Deployment, Dynamic, Located, Steps, deployment};
 use crate::schema;
 
 pub(super) fn evaluate_text(
@@ -41,6 +41,7 @@ pub(super) struct EvaluatedEnvironment {
     /// The `url`, if an expression computed it together with the name.
     pub(super) url: Option<String>,
     pub(super) skips_deployment: bool,
+    pub(super) is_empty_by_accident: bool,
 }
 
 pub(super) fn evaluate_environment(
@@ -58,7 +59,17 @@ pub(super) fn evaluate_environment(
         None => false,
     };
     let url = computed.and_then(|computed| computed.url?.value.literal().cloned());
-    Ok(EvaluatedEnvironment { name: Some(name).filter(|name| !name.is_empty()), url, skips_deployment })
+
+    let name = Some(name).filter(|name| !name.trim().is_empty());
+    let is_empty_by_accident = name.is_none() && !may_mean_no_environment(found);
+    Ok(EvaluatedEnvironment { name, is_empty_by_accident, url, skips_deployment })
+}
+
+/// Returns whether the workflow itself writes the empty name, as in `${{ inputs.live && 'production' || '' }}`.
+fn may_mean_no_environment(environment: &Deployment) -> bool {
+    let Dynamic::Computed(expression) = &environment.name.value else { return environment.whole.is_none() };
+    let text = expression.text().replace(char::is_whitespace, "");
+    ["||''", "&&''", "||null", "&&null", ",'')", ",null)"].iter().any(|empty| text.contains(empty))
 }
 
 pub(super) fn evaluate_bool(found: &Located<Dynamic<bool>>, contexts: &Object) -> Result<bool, Diagnostic> {

@@ -1,7 +1,12 @@
 //! The history of an environment, and what a deployment would change.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub const NO_APPROVER: &str = "nobody can approve it, because none of its environment's reviewers may approve this run; \
+                               add a reviewer with `troupe environment edit`, or cancel the run";
 
 /// A job that has an environment.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -37,6 +42,48 @@ pub struct DeploymentView {
     pub is_current: bool,
     /// Time when the job finished; null before that.
     pub finished_at: Option<u64>,
+    /// True for the deployment to which the environment's next rollback would go.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_previous: bool,
+    /// Set if this deployment is a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackView>,
+    /// Set if it was rejected, overtaken or rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fate: Option<DeploymentFate>,
+    /// The SHA-256 of the manifest of each artifact that the job has downloaded, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub artifacts: BTreeMap<String, String>,
+}
+
+/// What a rollback repeats, and why.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RollbackView {
+    /// ID of the job that it repeats.
+    pub to: String,
+    /// The environment that it changes.
+    pub environment: String,
+    /// What its sender wrote; may be empty.
+    pub reason: String,
+}
+
+impl From<&domain::Rollback> for RollbackView {
+    fn from(rollback: &domain::Rollback) -> Self {
+        Self {
+            to: rollback.to.to_string(),
+            environment: rollback.environment.clone(),
+            reason: rollback.reason.clone(),
+        }
+    }
+}
+
+/// Why a deployment has not reached its environment, or has left it early.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeploymentFate {
+    /// `rejected`, `overtaken` or `rolled_back`.
+    pub code: String,
+    /// Who or what has caused it, for people.
+    pub message: String,
 }
 
 /// What a job would change in its environment if it ran now.
@@ -52,6 +99,15 @@ pub struct DeploymentPreview {
     pub changes: Option<CommitChanges>,
     /// Reasons to think twice, the most serious first.
     pub warnings: Vec<DeploymentWarning>,
+    /// Set if the job is a rollback, or the preview is for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackView>,
+    /// For the preview of a rollback, the names of all jobs that it may start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub starts: Vec<String>,
+    /// The outputs that the job gets from the jobs that it needs, by `JOB.NAME`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outputs: BTreeMap<String, String>,
 }
 
 /// How one commit differs from another.

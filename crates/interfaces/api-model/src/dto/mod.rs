@@ -79,7 +79,8 @@ pub use connections::{
 pub use deletion::Deleted;
 pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
 pub use deployments::{
-    CommitChanges, CommitList, CommitView, DeploymentPreview, DeploymentView, DeploymentWarning,
+    CommitChanges, CommitList, CommitView, DeploymentFate, DeploymentPreview, DeploymentView,
+    DeploymentWarning, NO_APPROVER, RollbackView,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use cluster_state::{ClusterState, HoldReason, WaitExplainer};
-use domain::{AttemptId, Condition, Job, JobId, JobState, Outcome};
+use domain::{ApprovalCause, AttemptId, Condition, Job, JobId, JobState, Outcome};
 
 /// Explains why a job is waiting or, once it has finished, why it did not succeed.
 pub(super) fn explain(
@@ -58,18 +58,18 @@ fn hold_reason(state: &ClusterState, hold: HoldReason, id: JobId, job: &Job) -> 
                 common::text::rfc3339(until.map_or(0, |at| at.0))
             )
         }
-        HoldReason::Approval if state.runs.get(&id.run).is_some_and(|run| run.event.is_among_many_tags()) => {
-            format!(
-                "many tags were pushed at once, so its run waits for approval: troupe run approve {}",
-                id.run
-            )
-        }
-        HoldReason::Approval => format!("{}: troupe run approve {}", hold.as_str(), id.run),
+        HoldReason::Approval => match state.approval_cause(id.run) {
+            None | Some(ApprovalCause::Fork) => format!("{}: troupe run approve {}", hold.as_str(), id.run),
+            Some(cause) => {
+                format!("{}, so its run waits for approval: troupe run approve {}", cause.as_str(), id.run)
+            }
+        },
         HoldReason::Review if state.is_risky_repeat(id) => {
             format!(
                 "it may have run before the restore, so it waits until somebody approves it: troupe job approve {id}"
             )
         }
+        HoldReason::Review if state.lacks_approver(id) => super::NO_APPROVER.to_owned(),
         HoldReason::Review => {
             let environment = job.environment.as_deref().unwrap_or_default();
             format!("{} {environment:?}: troupe job approve {id}", hold.as_str())

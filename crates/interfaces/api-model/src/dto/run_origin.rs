@@ -48,10 +48,11 @@ pub struct RunAttemptView {
 }
 
 impl RunAttemptView {
-    /// Returns nothing for a run that was never run again.
+    /// Returns nothing for a run that was never run again. A rollback is no attempt.
     pub(super) fn of_family(state: &ClusterState, id: RunId) -> Vec<Self> {
-        let family = state.run_family(id);
-        if family.len() < 2 {
+        let mut family = state.run_family(id);
+        family.retain(|(_, run)| run.rollback.is_none());
+        if family.len() < 2 || state.rollback_of(id).is_some() {
             return Vec::new();
         }
         family.into_iter().map(|(id, run)| Self::from_state(state, id, run)).collect()

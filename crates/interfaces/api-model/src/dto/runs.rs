@@ -150,6 +150,9 @@ pub struct RunView {
     /// ID of the run that this one repeats.
     #[schemars(extend("pattern" = ULID))]
     pub rerun_of: Option<String>,
+    /// Set if the run is a rollback, which says nothing about its commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<super::RollbackView>,
     /// For a run that builds a snapshot, the ID of the job whose set-up it repeats. Lists leave such runs out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("pattern" = JOB_ID))]
@@ -266,6 +269,7 @@ impl RunView {
             sender: run.event.sender.clone(),
             delivery: run.delivery.map(|id| id.to_string()),
             rerun_of: run.rerun_of.map(|id| id.to_string()),
+            rollback: run.rollback.as_deref().map(Into::into),
             snapshot_of: state.purpose(id).snapshot_origin().map(|job| job.to_string()),
             warm_up: run.event.warm_up_work().map(|work| work.as_str().to_owned()),
             rebuild_of: state.purpose(id).rebuild_origin().map(|origin| origin.job.to_string()),

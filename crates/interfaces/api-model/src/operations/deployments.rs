@@ -1,8 +1,8 @@
 //! Declares the operations for deployments.
 
 use crate::declaration::operation;
-use crate::declaration::parameters::{JOB_CURSOR, LIMIT, any_text};
-use crate::dto::{DeploymentPreview, DeploymentView};
+use crate::declaration::parameters::{IDEMPOTENCY_KEY, JOB_CURSOR, LIMIT, any_text, flag};
+use crate::dto::{CreatedRun, DeploymentPreview, DeploymentView};
 use crate::page::Page;
 
 operation! {
@@ -29,6 +29,27 @@ operation! {
     access: Read,
     limited_tokens: true,
     tag: "jobs",
+    query: { rollback: bool = flag("True to preview a rollback to the job. A conflict if that would be refused.") },
     answer: DeploymentPreview { 200 => "The preview." },
     errors: [NotFound, Conflict, Unavailable],
+}
+
+operation! {
+    /// Roll an environment back to a deployment
+    ///
+    /// A new run repeats the job and those that need it, with the same artifacts and outputs. It changes no other
+    /// environment and no status, and starts no workflow. A conflict if one of the artifacts is gone.
+    RollBack: POST "/v1/jobs/{job}/rollback" { job: String },
+    access: Submit,
+    limited_tokens: true,
+    tag: "jobs",
+    query: {
+        reason: String = any_text("Why, in at most 1,000 characters. Everybody who sees the run can read it.", "Logins fail"),
+    },
+    headers: [IDEMPOTENCY_KEY],
+    answer: CreatedRun {
+        201 => "The new run was committed by a quorum.",
+        200 if |run| run.duplicate => "The key was used before; this is the run created then.",
+    },
+    errors: [NotFound, Conflict, QueueFull],
 }

@@ -54,6 +54,7 @@ impl Facts {
             let protected = forge.refs(repo).await.or_problem()?.into_iter().filter(|one| one.is_protected);
             facts.protected_branches = protected.map(|one| one.git_ref).collect();
         }
+        facts.warnings.extend(super::protections::warnings(forge, repo).await?);
         let paths = Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone()));
         facts.last_run_numbers =
             facts.unless_refused(forge.last_run_numbers(repo, &paths).await)?.unwrap_or_default();

@@ -4,4 +4,5 @@ pub(crate) mod comparison;
 pub(crate) mod copies;
 pub(crate) mod facts;
 pub(crate) mod left_behind;
+pub(crate) mod protections;
 pub(crate) mod readiness;

@@ -157,6 +157,10 @@ impl<'a, 'b> Migration<'a, 'b> {
             issues_identity_tokens: queries.issuer_url(&self.call.api.issuer).is_ok(),
         };
         let secrets = readiness::missing_secrets(&to, &self.facts);
+        let edition =
+            id.and_then(|id| queries.repo(id)).map_or_else(|| queries.edition(), domain::Repo::edition);
+        let of_edition = crate::migration::protections::about_edition(&self.repo.full_name, edition);
+        self.facts.warnings.extend(of_edition.filter(|_| to.is_on_github));
         Ok(MigrationView {
             repo: self.repo.full_name.clone(),
             state: match id.filter(|id| queries.inactivity(*id).is_none()) {

@@ -146,6 +146,7 @@ pub const ALL: &[&Endpoint] = &[
     environments::RemoveEnvironment::ENDPOINT,
     deployments::ListDeployments::ENDPOINT,
     deployments::PreviewDeployment::ENDPOINT,
+    deployments::RollBack::ENDPOINT,
     network_lists::ListNetworkLists::ENDPOINT,
     network_lists::ChangeNetworkList::ENDPOINT,
     network_lists::RemoveNetworkList::ENDPOINT,

@@ -25,6 +25,16 @@ impl Queries {
                 )
             }));
         }
+        if let [only] = &environment.reviewers[..]
+            && environment.approval
+            && *environment.prevent_self_review
+            && !matches!(only, domain::Principal::Group { .. })
+        {
+            warnings.push(format!(
+                "nobody can approve what {} pushes, reruns or rolls back, because that is the only reviewer; add another",
+                self.state.principal_name(only)
+            ));
+        }
         if !environment.approval {
             let waiting = self.jobs_in_review(repo, name);
             warnings.extend(waiting.iter().map(|job| format!("job {job} still waits for its approval")));

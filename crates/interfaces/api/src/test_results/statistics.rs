@@ -39,7 +39,7 @@ pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> Re
         runs: runs.len() as u32,
         flaky,
         slowest,
-        workflows: times(&runs),
+        workflows: times(queries, &runs),
         unread: (unread + more_unread) as u32,
     }
 }
@@ -167,11 +167,13 @@ async fn slowest(
     (all, unread)
 }
 
-fn times(newest_first: &[(RunId, &Run)]) -> Vec<WorkflowTimesView> {
+/// The wait for a reviewer is not the time of the workflow.
+fn times(queries: &RunQueries, newest_first: &[(RunId, &Run)]) -> Vec<WorkflowTimesView> {
     let mut by_path = BTreeMap::<&str, Vec<u64>>::new();
-    for (_, run) in newest_first.iter().rev() {
+    for (id, run) in newest_first.iter().rev() {
         if run.outcome == Some(Outcome::Succeeded) && run.rerun_of.is_none() {
-            by_path.entry(&run.path).or_default().push(run.finished_at.millis_since(run.created_at));
+            let end = queries.end_before_reviews(*id).unwrap_or(run.finished_at);
+            by_path.entry(&run.path).or_default().push(end.millis_since(run.created_at));
         }
     }
     let view = |(path, all): (&str, Vec<u64>)| {

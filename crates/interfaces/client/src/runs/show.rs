@@ -152,6 +152,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("commit", joined(&[("", &commit), (" ", &run.title)])),
         ("delivery", run.delivery.clone().unwrap_or_default()),
         ("rerun of", format_rerun(run)),
+        ("rolls back", run.rollback.as_ref().map(format_rollback).unwrap_or_default()),
         ("attempts", lines(run.run_attempts.iter().map(|one| format_run_attempt(run, one)))),
         ("rebuild of", run.rebuild_of.clone().unwrap_or_default()),
         ("warm-up", run.warm_up.clone().unwrap_or_default()),
@@ -208,6 +209,11 @@ fn format_tests(job: &JobView) -> Option<String> {
 /// Formats an action's `uses` value with the short hash of the commit it resolved to.
 fn format_action(action: &ActionView) -> String {
     format!("{} at {}", action.uses, short_commit(&action.commit))
+}
+
+fn format_rollback(rollback: &api_model::dto::RollbackView) -> String {
+    let reason = if rollback.reason.is_empty() { String::new() } else { format!(": {}", rollback.reason) };
+    format!("{}{reason}", rollback.environment)
 }
 
 fn format_rerun(run: &RunView) -> String {

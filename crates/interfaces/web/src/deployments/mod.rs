@@ -71,10 +71,15 @@ fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
         div.muted {
             (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) } " · #" (one.run_number)
             @if !one.name.eq_ignore_ascii_case(&one.environment) { " " (shorten(&one.name, 40)) }
-            @if !one.sender.is_empty() { " · by " (one.sender) }
+            @if !one.sender.is_empty() { " · " @if one.rollback.is_some() { "rollback " } "by " (one.sender) }
+            @if let Some(rollback) = one.rollback.as_ref().filter(|it| !it.reason.is_empty()) { ": “" (rollback.reason) "”" }
             @if let Some(name) = &one.approved_by { " · approved by " (name) }
             @if let Some(comment) = &one.comment { ": “" (comment) "”" }
             @if let Some(at) = one.finished_at { " · " (repo.visit.time(at)) }
+        }
+        // A rejection is shown as the job's reason.
+        @if let Some(fate) = one.fate.as_ref().filter(|fate| fate.code != "rejected") {
+            div.muted { b { (crate::html::text::capitalized(&fate.code.replace('_', " "))) } ": " (fate.message) }
         }
     }
 }
@@ -114,10 +119,7 @@ impl DeploymentsPage<'_> {
 
     fn deploy_button(&self, one: &DeploymentView, label: &str) -> Markup {
         let Some(job) = job_of(one).filter(|_| self.repo.has_right(Right::Submit)) else { return html! {} };
-        // A matrix that deploys to one environment goes back as a whole.
-        let group = self.queries.job(job).and_then(|own| Some(JobId { run: job.run, index: own.group? }));
-        let whole = group.filter(|group| self.queries.job_with_environment(*group).is_some()).unwrap_or(job);
-        html! { a.button href={ "/jobs/" (whole) "/rerun" } { (label) } }
+        html! { a.button href={ "/jobs/" (job) "/rollback" } { (label) } }
     }
 
     fn review_button(&self, one: &DeploymentView) -> Markup {
@@ -156,9 +158,11 @@ impl DeploymentsPage<'_> {
                 }
                 div.more.actions {
                     span.grow { @if let Some(rules) = &rules { (describe_rules(rules)) } @else { "It has no rules." } }
-                    @if let Some(previous) = &state.previous {
-                        @let verb = if state.has_gone_back { "Return to" } else { "Roll back to" };
-                        (self.deploy_button(previous, &format!("{verb} {}", short_commit(&previous.commit))))
+                    @if let Some(newer) = state.previous.as_ref().filter(|_| state.has_gone_back) {
+                        (self.deploy_button(newer, &format!("Return to {}", short_commit(&newer.commit))))
+                    }
+                    @if let Some(older) = &state.rollback_target {
+                        (self.deploy_button(older, &format!("Roll back to {}", short_commit(&older.commit))))
                     }
                 }
             }

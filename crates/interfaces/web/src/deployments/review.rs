@@ -1,4 +1,4 @@
-//! The page that answers "is this safe to deploy?", before somebody approves a job or deploys it again.
+//! The page that answers "is this safe to deploy?", before somebody approves a job, reruns it or rolls back to it.
 
 use api::dto::{CommitList, DeploymentPreview, dispatch_inputs};
 use api::operations::deployments::PreviewDeployment;
@@ -25,6 +25,7 @@ pub(crate) enum Decision {
     Approve,
     /// A rerun of the job, so the environment's rules apply as they are now.
     DeployAgain,
+    RollBack,
 }
 
 struct Review<'a> {
@@ -66,7 +67,9 @@ impl<'a> Review<'a> {
         let Some(run) = queries.run(job.run).filter(|_| has_environment).cloned() else { return Ok(None) };
         let Some(name) = repo_name(&queries, &run) else { return Ok(None) };
         let repo = RepoVisit::open(visit, name).await?;
-        let preview = visit.get(PreviewDeployment { job: job.to_string() }).await?;
+        // If a rollback would be refused, the page says why, above the job's ordinary preview.
+        let rollback = (decision == Decision::RollBack && queries.plan_rollback(job).is_ok()).then_some(true);
+        let preview = visit.get(PreviewDeployment { job: job.to_string(), rollback }).await?;
         Ok(Some(Self { repo, queries, job, run, decision, preview }))
     }
 
@@ -85,8 +88,11 @@ impl<'a> Review<'a> {
             _ if queries.job_with_environment(self.job).is_none_or(|job| !queries.is_deploying_job(job)) => {
                 format!("Run {commit} with the secrets of {environment}?")
             }
+            _ if preview.rollback.is_some() && self.goes_back() => {
+                format!("Roll {environment} back to {commit}?")
+            }
             Decision::Approve => format!("Deploy {commit} to {environment}?"),
-            Decision::DeployAgain => format!("Deploy {commit} to {environment} again?"),
+            Decision::DeployAgain | Decision::RollBack => format!("Deploy {commit} to {environment} again?"),
         };
         let checks = checks::cards(repo, queries, &preview.verdict).await;
         let body = html! {
@@ -114,7 +120,7 @@ impl<'a> Review<'a> {
             }
             (inputs(&dispatch_inputs(&run.event)))
             @if let Some(why) = self.obstacle() { p #obstacle.notice.waiting { span { (why) } } }
-            @else { (self.form(outdated.map_or("", |form| form.get("comment")))) }
+            @else { (self.form(outdated)) }
             div.columns {
                 (checks)
                 @if let Some(changes) = preview.changes.as_ref().filter(|all| all.added.total + all.removed.total > 0) {
@@ -129,8 +135,12 @@ impl<'a> Review<'a> {
         Page { is_live, ..Page::new(Section::Repos, title, body) }
     }
 
+    fn goes_back(&self) -> bool {
+        self.preview.changes.as_ref().is_none_or(|changes| changes.removed.total > 0)
+    }
+
     fn summary(&self) -> Markup {
-        let DeploymentPreview { environment, warnings, changes, .. } = &self.preview;
+        let DeploymentPreview { environment, warnings, changes, rollback, .. } = &self.preview;
         let (status, title) = match warnings.first() {
             None => (Status::Succeeded, "Looks safe: the checks have passed"),
             Some(worst) if worst.is_serious => (Status::Failed, "This may not be safe"),
@@ -141,8 +151,10 @@ impl<'a> Review<'a> {
             @match changes.as_ref().map(|changes| (changes.added.total, changes.removed.total)) {
                 Some((0, 0)) => p { "This commit is in " (environment) " already." },
                 Some((added, 0)) => p { "This moves " (environment) " forward by " (count(added as usize, "commit")) "." },
+                Some((0, removed)) if rollback.is_some() => p { "This rollback removes " (count(removed as usize, "commit")) " from " (environment) "." },
                 _ => {},
             }
+            @if let Some(rollback) = rollback.as_ref().filter(|it| !it.reason.is_empty()) { p { "Its reason: “" (rollback.reason) "”" } }
         };
         answer(status, title, details)
     }
@@ -159,8 +171,11 @@ impl<'a> Review<'a> {
         if !self.repo.has_right(Right::Submit) {
             return Some(html! { "Your role lets you read this, but not decide it. " (self.rules()) });
         }
-        if self.decision == Decision::DeployAgain {
-            let refusal = queries.jobs_to_rerun(self.job.run, RerunScope::Job(self.job.index)).err()?;
+        if self.decision != Decision::Approve {
+            let refusal = match self.decision {
+                Decision::RollBack => queries.plan_rollback(self.job).err()?,
+                _ => queries.jobs_to_rerun(self.job.run, RerunScope::Job(self.job.index)).err()?,
+            };
             return Some(html! { (capitalized(&refusal.detail)) ". " (run_link(queries, self.job.run)) });
         }
         if job.state != JobState::Held || queries.hold_reason(self.job) != Some(HoldReason::Review) {
@@ -174,7 +189,8 @@ impl<'a> Review<'a> {
             .then(|| html! { "You are not one of its reviewers. " (self.rules()) })
     }
 
-    fn form(&self, comment: &str) -> Markup {
+    fn form(&self, outdated: Option<&Form>) -> Markup {
+        let typed = |field: &str| outdated.map_or("", |form| form.get(field));
         let is_risky = self.preview.warnings.iter().any(|warning| warning.is_serious);
         html! {
             form #decision.card.padded.stack method="post" {
@@ -183,12 +199,16 @@ impl<'a> Review<'a> {
                 @if self.decision == Decision::Approve {
                     @let refusal = self.queries.check_reviewer(self.job, true).err();
                     @if let Some(refusal) = &refusal { div { "You cannot approve it: " (refusal.detail) "." } }
-                    (actions::comment_field(comment))
+                    (actions::comment_field(typed("comment")))
                     div.actions {
                         @if refusal.is_none() { button.primary[!is_risky].risky[is_risky] { "Approve job" @if is_risky { " anyway" } } }
                         // The address is relative, so that it also works below a path.
                         button.danger formaction="reject" { "Reject job" }
                     }
+                } @else if self.decision == Decision::RollBack {
+                    (actions::rollback_consequences(&self.queries, self.job, typed("reason")).unwrap_or_default())
+                    (actions::fork_warning(&self.run))
+                    div.actions { button.primary { @if self.goes_back() { "Roll back" } @else { "Deploy again" } } span.muted { (self.rules()) } }
                 } @else {
                     (actions::rerun_consequences(&self.queries, self.job.run, RerunScope::Job(self.job.index)).unwrap_or_default())
                     (actions::fork_warning(&self.run))

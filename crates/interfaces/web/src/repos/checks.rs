@@ -120,6 +120,7 @@ fn row(repo: &RepoVisit<'_>, queries: &RunQueries, workflow: &WorkflowResultView
                     @if let Some(attempt @ 2..) = run.map(|(id, _)| queries.github_run_attempt(id)) { " · attempt " (attempt) }
                     @match workflow.skipped.as_deref() {
                         Some("paths") => " · none of its paths has changed",
+                        Some("types") => " · it does not run for new commits",
                         Some(cause) => { " · " (cause) },
                         None => {},
                     }

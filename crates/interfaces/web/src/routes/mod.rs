@@ -97,6 +97,11 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
         "jobs/*/rerun",
         Post(|visit, form, id| Box::pin(review::submit(visit, id, Decision::DeployAgain, form))),
     ),
+    ("jobs/*/rollback", page!(|visit, id| review::page(visit, id, Decision::RollBack).await?)),
+    (
+        "jobs/*/rollback",
+        Post(|visit, form, id| Box::pin(review::submit(visit, id, Decision::RollBack, form))),
+    ),
     ("jobs/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("jobs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("compare/*", page!(|visit, key| compare::page(visit, parse("run", key)?).await?)),

@@ -232,12 +232,20 @@ impl<'a> RunPage<'a> {
             }
             @if view.failing && !queries.is_rejected_run(self.id) { p.notice.failed { "A job has failed, so this run can no longer succeed." } }
             @if view.warm_up.is_some() { p.notice.running { "This is a warm-up. It fills the caches for new branches and pull requests, and reports no result." } }
+            @if let Some(rollback) = &view.rollback {
+                p.notice.running { span {
+                    "This is a rollback of " (rollback.environment) " to " a href={ "/jobs/" (rollback.to) } { "an earlier deployment" }
+                    @if !rollback.reason.is_empty() { ": “" (rollback.reason) "”" } ". It changes no status."
+                } }
+            }
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
             @if view.shadow { p.notice.running { "This run is in shadow. It skips deployments, and counts only for the comparison with the forge." } }
             @if view.needs_approval {
-                @let is_chain = queries.run(self.id).is_some_and(|run| run.event.ends_long_chain());
-                @let is_tag = queries.run(self.id).is_some_and(|run| run.event.is_among_many_tags());
-                p.notice.held { (if is_tag { "Many tags were pushed at once, so this run needs approval." } else if is_chain { "Runs seem to start each other, so this one needs approval." } else { "This run comes from a fork and needs approval." }) (self.run_button("approve", "Approve")) }
+                @let why = match queries.run(self.id).and_then(|run| run.event.approval_cause(true)) {
+                    None | Some(domain::ApprovalCause::Fork) => "This run comes from a fork and needs approval.".to_owned(),
+                    Some(cause) => format!("This run needs approval, because {}.", cause.as_str()),
+                };
+                p.notice.held { (why) (self.run_button("approve", "Approve")) }
             }
             @if let Some(by) = &view.paused_by {
                 p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }

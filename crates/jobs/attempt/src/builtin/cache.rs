@@ -211,7 +211,7 @@ async fn save_cache(
 
 /// Writes the reason to the log if the job may not save caches.
 async fn may_save(ctx: &StepContext, access: &CacheAccess) -> bool {
-    let allowed = access.check_save_by(&ctx.node.replica.view(), ctx.attempt);
+    let allowed = access.check_save_under_own_key(&ctx.node.replica.view(), ctx.attempt);
     if let Err(denied) = &allowed {
         ctx.output.write_line(&format!("Cache not saved: {denied}")).await;
     }

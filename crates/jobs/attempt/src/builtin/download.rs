@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_state::{JobView, ReadPermission};
-use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId};
+use domain::{BuiltinAction, LostArtifact, Material, MaterialKind, Resource, RunId};
 use replication::JobSource;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::named::{self, base_name};
@@ -50,6 +50,7 @@ pub(super) async fn run(
         None => list_own_run(ctx),
     };
     let selected = select_artifacts(&available, &inputs)?;
+    check_rollback(ctx, &selected)?;
     for id in requested_ids(&inputs) {
         if selected.iter().all(|artifact| artifact.id() != id) {
             ctx.output.warn(&format!("artifact-ids: this run has no artifact {id:?}")).await;
@@ -81,6 +82,22 @@ pub(super) async fn run(
     let download_path = ctx.workspace.system.native_path(&destination.to_string_lossy());
     let outputs = BTreeMap::from([("download-path".to_owned(), download_path)]);
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
+}
+
+/// Fails if the job is part of a rollback, and would get other files than its deployment had.
+fn check_rollback(ctx: &StepContext, selected: &[&ListedArtifact]) -> Result<(), LostArtifact> {
+    let state = ctx.node.replica.view();
+    selected
+        .iter()
+        .try_for_each(|artifact| state.check_download(ctx.attempt.job.run, &material_of(artifact)))?;
+    state.check_rollback_artifacts(ctx.attempt.job.run)
+}
+
+fn material_of(artifact: &ListedArtifact) -> Material {
+    match artifact.entry {
+        Some(entry) => Material::artifact(&artifact.name, artifact.attempt.job, &entry),
+        None => Material::named(MaterialKind::Artifact, &artifact.name),
+    }
 }
 
 /// Lists the artifacts of the job's own run. A rebuild also gets those that the original attempt has downloaded.
@@ -237,13 +254,9 @@ async fn download_artifact(
     artifact: &ListedArtifact,
     folder: PathBuf,
 ) -> Result<(), FilesError> {
-    let material = match artifact.entry {
-        Some(entry) => Material::artifact(&artifact.name, artifact.attempt.job, &entry),
-        None => Material::named(MaterialKind::Artifact, &artifact.name),
-    };
     let influences = ctx.node.replica.view().influences_of_artifact(ctx.attempt.job.run, artifact.attempt);
     ctx.add_influences(influences).await?;
-    ctx.node.record(ctx.attempt, material).await?;
+    ctx.node.record(ctx.attempt, material_of(artifact)).await?;
 
     let source = Arc::new(JobSource(ctx.node.storage.clone()));
     let reader = Reader::open(source, artifact.contents.clone()).await?;

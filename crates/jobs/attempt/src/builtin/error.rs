@@ -192,4 +192,6 @@ pub enum DownloadError {
     Files(#[from] FilesError),
     #[error(transparent)]
     Peer(#[from] PeerError),
+    #[error(transparent)]
+    Rollback(#[from] domain::LostArtifact),
 }

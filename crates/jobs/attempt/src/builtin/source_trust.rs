@@ -55,8 +55,8 @@ pub(super) async fn judge(
     {
         return Ok(None);
     }
-    // An earlier job of the run may have pushed to its ref.
-    if git_ref.is_empty() && is_on_ref(mirrors, source, own_ref, commit).await? {
+    // An earlier job of the run may have pushed to its ref, and tagged that commit.
+    if is_on_ref(mirrors, source, own_ref, commit).await? {
         return Ok(None);
     }
     let default_ref = event.verified.as_ref().map_or("", |verified| &verified.default_ref);

@@ -140,5 +140,6 @@ async fn scripts_read_runs(
             return Ok(true);
         }
     }
-    Ok(false)
+    // A script that was not read may ask.
+    Ok(paths.len() > MAX_SCRIPTS)
 }

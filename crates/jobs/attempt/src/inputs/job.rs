@@ -115,7 +115,11 @@ impl JobInputs {
         let purpose = state.purpose(own_attempt.job.run);
         // A side run sees the contexts of the job that it repeats.
         let attempt = match purpose {
-            RunPurpose::Build | RunPurpose::Trial | RunPurpose::Shadow | RunPurpose::WarmUp(_) => own_attempt,
+            RunPurpose::Build
+            | RunPurpose::Trial
+            | RunPurpose::Shadow
+            | RunPurpose::WarmUp(_)
+            | RunPurpose::Rollback => own_attempt,
             RunPurpose::Snapshot(job) => AttemptId { job, ..own_attempt },
             RunPurpose::Rebuild(original) => original,
         };

@@ -1,7 +1,7 @@
 //! Lists the files of the commit that a job builds, and those that it has changed.
 
 use domain::{Merge, RepoId};
-use git::{Listing, MAX_CHANGED_PATHS, Source};
+use git::{Listing, Source};
 
 use super::job::JobInputs;
 use crate::node::services::NodeServices;
@@ -14,8 +14,6 @@ pub(crate) enum ListingError {
     Access(#[from] git::AccessError),
     #[error("cannot list the commit: {0}")]
     Git(#[source] git::Error),
-    #[error("at least {} files have changed", MAX_CHANGED_PATHS)]
-    TooManyChanges,
 }
 
 /// Fetches the commit that the job's checkout will bring, and lists it.
@@ -41,8 +39,7 @@ pub(crate) async fn list_changes(
     }
     // Take the merge even if the job checks out the head, which also differs in all that the base has gained since.
     let (repo, commit) = fetch_commit(node, inputs, inputs.event.merge.as_deref()).await?;
-    let files = node.mirrors.changed_paths(repo, base, &commit).await.map_err(ListingError::Git)?;
-    if files.len() < MAX_CHANGED_PATHS { Ok(Some(files)) } else { Err(ListingError::TooManyChanges) }
+    node.mirrors.changed_paths(repo, base, &commit).await.map(Some).map_err(ListingError::Git)
 }
 
 async fn fetch_commit(

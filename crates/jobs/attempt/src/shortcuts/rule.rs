@@ -31,6 +31,8 @@ pub enum Denial {
     Tag,
     #[error("jobs with an environment always run fresh")]
     Environment,
+    #[error("the job comes after one that may publish or deploy")]
+    AfterEffects,
     #[error("the trust level `{0}` is too low")]
     Trust(TrustLevel),
     #[error("the job's cache-mode does not let it restore")]
@@ -76,6 +78,7 @@ pub struct Situation<'a> {
     pub has_reuse_on: bool,
     pub is_side_run: bool,
     pub has_environment: bool,
+    pub follows_effects: bool,
     pub restores_caches: bool,
     pub is_fresh_rerun: bool,
 }
@@ -84,12 +87,14 @@ impl<'a> Situation<'a> {
     fn read(state: &'a JobView, job: JobId) -> Option<Self> {
         let run = state.runs().get(&job.run)?;
         let repo = state.repos().get(&run.repo?)?;
+        let record = state.jobs().get(&job)?;
         Some(Self {
             event: &run.event,
             edition: repo.edition(),
             has_reuse_on: REUSE_SETUP.get(repo),
             is_side_run: state.purpose(job.run).is_side_run(),
-            has_environment: state.jobs().get(&job)?.environment.is_some(),
+            has_environment: record.environment.is_some(),
+            follows_effects: *record.follows_effects,
             restores_caches: contexts::cache_access(state, job)?.mode().restores(),
             is_fresh_rerun: state.rerun_options(job.run).is_fresh,
         })
@@ -114,6 +119,10 @@ impl<'a> Situation<'a> {
             _ if runs_fresh(event.kind, self.edition) => Denial::Event(event.kind),
             _ if event.git_ref.starts_with("refs/tags/") => Denial::Tag,
             _ if self.has_environment => Denial::Environment,
+            // These keep what a name has stood for, and the job may want what was just published under it.
+            Shortcut::Setup | Shortcut::Layers | Shortcut::PulledImages if self.follows_effects => {
+                Denial::AfterEffects
+            }
             // Layers may hold private submodules, which take no secret.
             Shortcut::Layers if !event.trust().allows(Resource::Submodules) => Denial::Trust(event.trust()),
             Shortcut::Tools if !event.may_use(Resource::ToolCopies) => Denial::Trust(event.trust()),

@@ -112,6 +112,7 @@ mod tests {
             jobs: 1,
             error: None,
             has_github_id_and_paths: false.into(),
+            rollback: None.into(),
         };
         let run = Run {
             kind: kind.into(),

@@ -227,9 +227,15 @@ async fn send(
         .find_map(|(name, (by, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), by, *entry)));
     let (name, by, entry) =
         found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
-    let influences = job.state().influences_of_artifact(job.attempt.job.run, by);
+    let material = Material::artifact(&name, by.job, &entry);
+    let run = job.attempt.job.run;
+    let checked =
+        job.state().check_download(run, &material).and_then(|()| job.state().check_rollback_artifacts(run));
+    checked.map_err(|lost| Error::Refused(lost.to_string()))?;
+
+    let influences = job.state().influences_of_artifact(run, by);
     job.storage.add_influences(job.attempt, job.fence, influences).await?;
-    job.materials.add(Material::artifact(&name, by.job, &entry)).await?;
+    job.materials.add(material).await?;
     let mut zip = stream_zip(Arc::new(job.storage.clone()), entry.pack);
     // Read the first chunk before responding, so that an unreadable artifact gives an error status.
     let first = zip.try_next().await?;

@@ -173,7 +173,10 @@ impl BuildCache {
         request: &mut Request,
     ) -> Result<(), Error> {
         let job = &self.job;
-        job.check_may_save()?;
+        match kind {
+            ObjectKind::Compiled | ObjectKind::Downloads => job.check_may_save()?,
+            ObjectKind::Requested | ObjectKind::TurborepoTask => job.check_may_save_under_own_key()?,
+        }
         self.loaded.get_or_init(|| self.load()).await;
         OBJECTS.check(self.catalog.lock().count() as u64 + 1)?;
         if self.waiting.lock().len() >= MAX_WAITING_SEGMENTS {

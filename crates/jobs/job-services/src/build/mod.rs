@@ -52,7 +52,7 @@ pub(crate) async fn serve(
         // Turborepo would warn of each refusal. It also posts statistics.
         "PUT" | "POST"
             if kind == ObjectKind::TurborepoTask
-                && (method == "POST" || cache.job.check_may_save().is_err()) =>
+                && (method == "POST" || cache.job.check_may_save_under_own_key().is_err()) =>
         {
             response::empty(StatusCode::OK)
         }

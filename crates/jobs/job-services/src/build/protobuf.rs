@@ -57,7 +57,7 @@ pub(crate) async fn call(
     let answer = match call {
         "CreateCacheEntry" => {
             let CreateRequest { key, version } = decode(&body)?;
-            job.check_may_save()?;
+            job.check_may_save_under_own_key()?;
             Answer { ok: true, url: download_url(&object_name(&key, &version)) }
         }
         "FinalizeCacheEntryUpload" => {

@@ -63,7 +63,7 @@ async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry)
         return Err(Error::Exists(format!("the cache {key:?}")));
     }
     // The client prints the reason only if it comes in an `ok: false` response, not in an HTTP error.
-    if let Err(denied) = job.check_may_save() {
+    if let Err(denied) = job.check_may_save_under_own_key() {
         return Ok(json!({ "ok": false, "signed_upload_url": "", "message": denied.to_string() }));
     }
     job.check_disk_space(0).await?;

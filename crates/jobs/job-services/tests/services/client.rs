@@ -107,6 +107,7 @@ impl Client {
             is_private: Default::default(),
             base_commit: Default::default(),
             shadow: Default::default(),
+            hold: Default::default(),
         };
         let event = Event { verified: Some(verified.into()).into(), ..event };
         let caches = CacheAccess::new(&cluster.node(node).parts().replica.state(), REPO, &event, None);

@@ -3,10 +3,13 @@
 use std::cmp::Reverse;
 
 use cluster_state::JobView;
+use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
     AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, NodeId, RepoId, Resource,
     Timestamp, TrustLevel, WarmUpWork,
 };
+
+const WARM_UP_PREFIX: &str = "warm-up/";
 
 /// Why a job may not save caches.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +22,8 @@ pub enum SaveDenied {
     WorkflowRun,
     #[error("a trial only reads caches")]
     Trial,
+    #[error("a warm-up saves nothing under a workflow's own key")]
+    WarmUp,
     #[error("a run without a ref cannot save caches")]
     NoRef,
     #[error("somebody has opened a shell in this job")]
@@ -40,6 +45,7 @@ pub struct CacheAccess {
     protected_scopes: Vec<String>,
     save: Result<(), SaveDenied>,
     mode: CacheMode,
+    is_warm_up: bool,
 }
 
 impl CacheAccess {
@@ -73,7 +79,7 @@ impl CacheAccess {
         let is_merged = event.builds_merged_pull_request();
         let scopes = [if is_merged { "" } else { own_scope }, &event.base_ref, default_ref].into_iter();
         let refs = scopes.filter(|scope| mode.restores() && !scope.is_empty());
-        let warm_scope_of = |git_ref: &str| format!("{prefix}warm-up/{git_ref}");
+        let warm_scope_of = |git_ref: &str| format!("{prefix}{WARM_UP_PREFIX}{git_ref}");
         let mut scopes = Vec::new();
         for git_ref in refs {
             scopes.push(scope_of(git_ref));
@@ -97,6 +103,7 @@ impl CacheAccess {
             protected_scopes,
             save,
             mode,
+            is_warm_up: event.warm_up.is_some(),
         }
     }
 
@@ -138,6 +145,18 @@ impl CacheAccess {
             .map_or(Ok(()), |influence| Err(SaveDenied::Influenced(influence.clone())))
     }
 
+    /// Like [`Self::check_save_by`], for a key that the workflow has chosen. A warm-up invents its ref and the outputs
+    /// of other jobs, so it may have other files than the key stands for.
+    ///
+    /// # Errors
+    /// Returns [`SaveDenied`] with the reason if the attempt may not save such a cache.
+    pub fn check_save_under_own_key(&self, state: &JobView, attempt: AttemptId) -> Result<(), SaveDenied> {
+        if self.is_warm_up && !is_lifted(Rule::WarmUpsKeepOffKeys) {
+            return Err(SaveDenied::WarmUp);
+        }
+        self.check_save_by(state, attempt)
+    }
+
     /// Returns the caches that the job may restore, ordered by ref in search order and then newest first.
     /// Caches that exist only on lost nodes are omitted.
     #[must_use]
@@ -148,7 +167,11 @@ impl CacheAccess {
                 writer == TrustLevel::ProtectedRef
                     || self.level.restores_from(writer) && !self.protected_scopes.contains(&entry.scope)
             });
-            is_trusted && distance(entry).is_some() && state.is_cache_available(entry)
+            // Release 0.5 has saved such caches.
+            let is_invented = entry.has_key_of_workflow()
+                && entry.scope.trim_start_matches("shadow/").starts_with(WARM_UP_PREFIX)
+                && !is_lifted(Rule::WarmUpsKeepOffKeys);
+            is_trusted && !is_invented && distance(entry).is_some() && state.is_cache_available(entry)
         };
         let mut found: Vec<_> =
             state.caches_of(self.repo).map(|(_, entry)| entry).filter(is_restorable).collect();
@@ -287,6 +310,7 @@ mod tests {
             is_private: Default::default(),
             base_commit: Default::default(),
             shadow: Default::default(),
+            hold: Default::default(),
         };
         Event { verified: Some(verified.into()).into(), ..event }
     }
@@ -353,11 +377,13 @@ mod tests {
         let wanted = domain::WarmUp { job: "test".to_owned(), work: WarmUpWork::Job, setup_millis: 0 };
         let warm_up = Event { warm_up: Some(std::sync::Arc::new(wanted)).into(), ..push.clone() };
         let access = CacheAccess::new(&state(&[]), REPO, &warm_up, None);
-        let state = state(&[entry(access.own_scope(), "a", 1)]);
+        let layers = CacheEntry { version: CacheEntry::LAYERS, ..entry(access.own_scope(), "a", 1) };
+        let state = state(&[layers, entry(access.own_scope(), "own key", 2)]);
         let request = event(EventKind::PullRequest, "refs/pull/7/head", MAIN);
         let tag = event(EventKind::Push, "refs/tags/v1", "");
-        let found = [&request, &push, &tag].map(|event| find(&state, event, &["a"]).is_some());
-        assert_eq!(found, [true, false, false]);
+        let count = |event| CacheAccess::new(&state, REPO, event, None).restorable(&state).len();
+        assert_eq!([&request, &push, &tag].map(count), [1, 0, 0]);
+        assert_eq!(find(&state, &request, &["own key"]), None);
     }
 
     /// Row 29.

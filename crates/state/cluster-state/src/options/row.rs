@@ -29,6 +29,7 @@ pub enum Literal {
     Number(u32),
     Text(&'static str),
     EmptyList,
+    List(&'static [&'static str]),
     /// No list, which allows everything.
     NoList,
     /// A list with the repositories of the same owner, once the repository shares its actions.
@@ -280,6 +281,7 @@ impl Literal {
             Self::Number(number) => number.into(),
             Self::Text(text) => text.into(),
             Self::EmptyList => json!([]),
+            Self::List(items) => json!(items),
             Self::SameOwner if *repo.shares_actions => {
                 let owner = repo.name.as_str().rsplit_once('/');
                 Value::from_iter(owner.map(|(owner, _)| format!("{owner}/*")))
@@ -296,6 +298,7 @@ impl fmt::Display for Literal {
             Self::Number(number) => write!(f, "{number}"),
             Self::Text("") | Self::EmptyList => f.write_str("none"),
             Self::Text(text) => f.write_str(text),
+            Self::List(items) => f.write_str(&items.join(", ")),
             Self::NoList => f.write_str("all"),
             Self::SameOwner => f.write_str("those of the same owner"),
         }

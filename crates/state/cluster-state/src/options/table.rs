@@ -2,14 +2,14 @@
 //!
 //! Never change the key, flag, type or defaults of a released row. Programs rely on them, and so do old logs.
 
-use domain::Edition::{V0_3, V0_4, V0_5};
+use domain::Edition::{V0_3, V0_4, V0_5, V0_6};
 use domain::Release;
 
 use super::Lift::{Becomes, When};
 use super::Literal::*;
 use super::NewSource::{Keeps, KeepsIfOff};
 use super::{Change, RepoOption, Row};
-use crate::protections::{fetches_more, shares_with_more, trusts_more_refs};
+use crate::protections::{fetches_more, holds_fewer_senders, shares_with_more, trusts_more_refs};
 
 macro_rules! options {
     ($($heading:literal { $($name:ident: $type:ty = $row:expr;)* })*) => {
@@ -143,6 +143,37 @@ options! {
         .default(Flag(true))
         .safe_if(true)
         .protects(Becomes(Flag(false)), "runs the pull requests of forks without approval");
+
+        HELD_SENDERS: Vec<String> = RepoOption::new(
+            "held_senders",
+            Release::SIXTH,
+            "Senders that need approval",
+            "Hold the runs that these accounts of the forge start, such as coding agents, until somebody approves them.",
+        )
+        .flag("held-sender")
+        .on_new_source(Keeps)
+        .protects(When(holds_fewer_senders), "starts the runs of further senders without approval")
+        .changed_by(&[Change {
+            edition: V0_6,
+            default: List(&["Copilot", "copilot-swe-agent[bot]", "anthropic-code-agent[bot]", "openai-code-agent[bot]"]),
+            name: "held_senders",
+            description: "the runs of GitHub's coding agents wait for approval (--held-sender)",
+        }]);
+
+        APPROVE_PUBLIC_TARGETS: bool = RepoOption::new(
+            "approve_public_targets",
+            Release::SIXTH,
+            "pull_request_target needs approval",
+            "While the repository is public, hold the runs for pull_request_target until somebody approves them.",
+        )
+        .on_new_source(Keeps)
+        .protects(Becomes(Flag(false)), "runs pull_request_target with secrets for anybody's pull request")
+        .changed_by(&[Change {
+            edition: V0_6,
+            default: Flag(true),
+            name: "approve_public_targets",
+            description: "in a public repository, pull_request_target waits for approval (--approve-public-targets)",
+        }]);
 
         PROTECTED_REFS: Vec<String> = RepoOption::new(
             "protected_refs",

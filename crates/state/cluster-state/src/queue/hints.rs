@@ -5,12 +5,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use domain::{
-    Capability, Condition, Event, JOBS_PER_TURN, JobForm, JobId, MIN_JOB_SECONDS, NewJob, NewRun, Outcome,
-    QueueHints, RepoId, UNKNOWN_JOB_SECONDS,
+    Capability, Condition, Effects, Event, JOBS_PER_TURN, JobForm, JobId, MIN_JOB_SECONDS, NewJob, NewRun,
+    Outcome, QueueHints, RepoId, UNKNOWN_JOB_SECONDS,
 };
 use siphasher::sip::SipHasher13;
 
 use crate::ClusterState;
+use crate::effects::mark_effects;
 use crate::usual_times::EarlierJobs;
 
 /// How many of the repository's runs are searched for the earlier pushes to a ref.
@@ -33,7 +34,7 @@ fn job_seconds(run: &NewRun, earlier: &EarlierJobs<'_>) -> Vec<u64> {
 }
 
 impl ClusterState {
-    /// Sets the longest paths and the [`QueueHints`] of all runs of an event.
+    /// Sets the effects of the jobs, the longest paths and the [`QueueHints`] of all runs of an event.
     pub fn estimate_runs(&self, repo: RepoId, event: &Event, runs: &mut [NewRun]) {
         let mut times = Vec::new();
         for run in runs.iter_mut() {
@@ -48,6 +49,7 @@ impl ClusterState {
             |times: &Vec<u64>| if times.len() <= JOBS_PER_TURN { times.iter().sum::<u64>() } else { 0 };
         let small_seconds: u64 = times.iter().map(sum_if_small).sum();
         for (run, own) in runs.iter_mut().zip(&times).filter(|(_, own)| !own.is_empty()) {
+            mark_effects(event, &format!("{} {}", run.name, run.path), &mut run.jobs, &run.specs);
             let hints = QueueHints {
                 job_seconds: own.iter().sum::<u64>() / own.len() as u64,
                 sibling_seconds: small_seconds - sum_if_small(own),
@@ -55,6 +57,9 @@ impl ClusterState {
                 targets: self.order_targets(repo, event, run),
             };
             *run.hints = Some(Arc::new(hints));
+            if !self.release.has(Capability::JobEffects) {
+                run.jobs.iter_mut().for_each(|job| *job.effects = Effects::None);
+            }
         }
     }
 

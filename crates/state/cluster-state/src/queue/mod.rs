@@ -9,7 +9,6 @@ mod host;
 mod limiting;
 mod order;
 mod pool_offer;
-pub(crate) mod publishing;
 mod reason;
 mod run_order;
 mod shares;

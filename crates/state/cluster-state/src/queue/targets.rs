@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use domain::{
-    ANY_WORKFLOW, Condition, Event, EventKind, NewJob, NewRun, RefClass, RepoId, TrustLevel, WarmUpWork,
+    ANY_WORKFLOW, Condition, Effects, Event, EventKind, NewJob, NewRun, RefClass, RepoId, TrustLevel,
+    WarmUpWork,
 };
 
 use super::hints::text_hash;
-use super::publishing::Signs;
 use crate::ClusterState;
+use crate::effects::filters_own_changes;
 
 impl ClusterState {
     /// Returns the hashes of a run's environments and concurrency groups, and of its workflow.
-    fn possible_targets(&self, repo: RepoId, event: &Event, run: &NewRun, signs: Signs) -> Vec<u64> {
+    fn possible_targets(&self, repo: RepoId, event: &Event, run: &NewRun, has_sign: bool) -> Vec<u64> {
         let jobs = Vec::from_iter(jobs_that_may_run(run));
         // A run that cancels the others of its group waits for none of them.
         let of_run = run.concurrency.iter().filter(|group| !group.cancel_in_progress);
@@ -23,7 +24,7 @@ impl ClusterState {
         let keeps_order = !targets.is_empty()
             || jobs.iter().any(|job| !job.retry.lost)
             || self.is_followed(repo, &run.name)
-            || !signs.is_empty();
+            || has_sign;
         if !keeps_order {
             return Vec::new();
         }
@@ -45,14 +46,15 @@ impl ClusterState {
 
     /// Returns [`domain::QueueHints::targets`]. A protected branch or a tag needs no sign, and a pull request needs a clear one.
     pub(super) fn order_targets(&self, repo: RepoId, event: &Event, run: &NewRun) -> Vec<u64> {
-        let signs = Signs::from_run(event, run);
+        let effects = run.jobs.iter().map(|job| *job.effects).max().unwrap_or_default();
+        let has_sign = effects != Effects::None || filters_own_changes(event, run);
         // A warm-up joins no group and has no follower, so only its steps count. With a target, it gets no run.
         if let Some(work) = event.warm_up_work() {
-            let may_publish = work == WarmUpWork::Job && !signs.is_empty();
+            let may_publish = work == WarmUpWork::Job && has_sign;
             return Vec::from_iter(may_publish.then(|| text_hash(&run.path)));
         }
-        let mut targets = self.possible_targets(repo, event, run, signs);
-        let is_clear = signs.is_clear() || has_deployment_settings(run);
+        let mut targets = self.possible_targets(repo, event, run, has_sign);
+        let is_clear = effects == Effects::Likely || has_deployment_settings(run);
         let is_tag = RefClass::from_name(&event.git_ref) == RefClass::Tag;
         let is_protected = event.verified.as_ref().is_some_and(|facts| facts.is_protected);
         // Schedules and other branches lack this target, so a push does not pull them forward.

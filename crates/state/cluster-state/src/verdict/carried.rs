@@ -1,4 +1,4 @@
-//! Finds the earlier result that stands for a workflow which a push has skipped.
+//! Finds the earlier result that stands for a workflow which a push has skipped, to a branch or to a pull request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -43,12 +43,18 @@ impl ClusterState {
         delivery: &Delivery,
         event: &Event,
         runs: &[NewRun],
-        skipped: &mut [SkippedWorkflow],
+        skipped: &mut Vec<SkippedWorkflow>,
     ) {
+        let repo = delivery.repo;
+        for workflow in skipped.iter_mut().filter(|workflow| workflow.cause == SkipCause::Types) {
+            workflow.carried_from = self.last_head_with_result(repo, event, &workflow.path);
+        }
+        // Such a workflow is no check of a pull request for which it has never run.
+        skipped.retain(|workflow| workflow.cause != SkipCause::Types || workflow.carried_from.is_some());
         if skipped.is_empty() {
             return;
         }
-        let repo = delivery.repo;
+
         let previous = self.previous_push(repo, event);
         let mut sources = match previous {
             Some(previous) => self.sources_after_push(repo, previous, runs, skipped),
@@ -69,6 +75,29 @@ impl ClusterState {
                 workflow.carried_from = Some(source.commit);
             }
         }
+    }
+
+    /// Returns the last of a pull request's earlier heads for which a workflow has run.
+    fn last_head_with_result(&self, repo: RepoId, event: &Event, path: &str) -> Option<Arc<str>> {
+        // A `pull_request_target` has the ref of the default branch.
+        let request_ref = match event.kind {
+            EventKind::PullRequestTarget => format!("refs/pull/{}/head", event.pull_request()?.number),
+            _ => event.git_ref.clone(),
+        };
+        let is_same_kind = |kind: EventKind, git_ref: &str| kind == event.kind && git_ref == event.git_ref;
+
+        let mut heads = self.commits_of_ref(repo, &request_ref).filter(|head| *head != event.status_commit());
+        heads.find_map(|head| {
+            let results = self.results_of_commit(repo, head);
+            if results.iter().any(|run| *run.path == *path && is_same_kind(run.event, &run.git_ref)) {
+                return Some(head.into());
+            }
+            let expansions = self.expansions_of_commit(repo, head).iter();
+            let mut skipped = expansions
+                .filter(|one| is_same_kind(one.event, &one.git_ref))
+                .flat_map(|one| &one.summary.skipped);
+            skipped.find(|workflow| *workflow.path == *path)?.carried_from.clone()
+        })
     }
 
     /// Maps the path of each workflow that was invalid before this push to the last commit for which its filter was

@@ -40,7 +40,7 @@ pub struct WorkResult {
     /// See [`domain::Event::counts_for_ref`].
     pub counts_for_ref: bool,
     pub skipped: Option<SkipCause>,
-    /// The commit of `run`, if a push's filter has skipped the workflow at this one.
+    /// The commit of `run`, if a filter has skipped the workflow at this one.
     pub carried_from: Option<Arc<str>>,
 }
 
@@ -216,7 +216,8 @@ impl ClusterState {
         expansion: &CommitExpansion,
         workflow: &SkippedWorkflow,
     ) -> WorkResult {
-        let carries = workflow.cause == SkipCause::Paths && !is_lifted(Rule::CarriedResults);
+        let carries =
+            matches!(workflow.cause, SkipCause::Paths | SkipCause::Types) && !is_lifted(Rule::CarriedResults);
         let skipped = WorkResult {
             path: Arc::clone(&workflow.path),
             name: Arc::clone(&workflow.name),

@@ -43,8 +43,8 @@ impl ClusterState {
         })
     }
 
-    fn is_failure_allowed(&self, id: JobId) -> bool {
-        self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id)).any(|job| job.may_fail)
+    pub(crate) fn is_failure_allowed(&self, id: JobId) -> bool {
+        self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id)).any(Job::excuses_failure)
     }
 
     /// Returns the results of a commit's runs, both in the state and remembered.

@@ -39,6 +39,12 @@ impl CacheEntry {
     /// The `version` value of the layers that a job's Docker engine has built. Such keys differ after their last slash.
     pub const LAYERS: [u8; 32] = *b"troupe Docker layers, format one";
 
+    /// Returns whether a workflow has chosen the key, so that nothing ties it to the contents.
+    #[must_use]
+    pub fn has_key_of_workflow(&self) -> bool {
+        ![Self::SEGMENT, Self::SNAPSHOT_MANIFEST, Self::SNAPSHOT_FILES, Self::LAYERS].contains(&self.version)
+    }
+
     /// Returns None unless the entry belongs to a snapshot.
     #[must_use]
     pub fn snapshot_key(&self) -> Option<SnapshotKey<'_>> {

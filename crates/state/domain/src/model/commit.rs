@@ -198,7 +198,7 @@ pub struct SkippedWorkflow {
     pub path: Arc<str>,
     pub name: Arc<str>,
     pub cause: SkipCause,
-    /// For a push, the ref's last commit that ran the workflow. The state machine sets it.
+    /// For a push or [`SkipCause::Types`], the ref's last commit that ran the workflow. The state machine sets it.
     pub carried_from: Option<Arc<str>>,
     /// The workflow's path at that commit, if it had another one. The state machine sets it.
     pub renamed_from: Option<Arc<str>>,
@@ -234,6 +234,8 @@ pub enum SkipCause {
     Disabled,
     /// The failed run decides this commit's verdict. The push that corrects the file goes on from before the error.
     Invalid,
+    /// It runs for the pull request, but its `types` leave out new commits.
+    Types,
 }
 
 impl SkipCause {
@@ -244,6 +246,7 @@ impl SkipCause {
             Self::Paths => "paths",
             Self::Disabled => "disabled",
             Self::Invalid => "invalid",
+            Self::Types => "types",
         }
     }
 }

@@ -47,6 +47,8 @@ pub struct Event {
     pub ref_move: SinceFormat<5, Option<Arc<MoveFacts>>>,
     /// Set if Troupe has made up the event to fill the caches of `git_ref`.
     pub warm_up: SinceFormat<5, Option<Arc<crate::WarmUp>>>,
+    /// Whether a job's token has opened or changed the event's pull request.
+    pub is_by_job: SinceFormat<6, bool>,
 }
 
 /// What the state machine must know about the move of a ref, and cannot read from a payload.
@@ -112,6 +114,7 @@ impl PartialEq for Event {
             is_from_member,
             ref_move,
             warm_up,
+            is_by_job,
         } = other;
         self.kind == *kind
             && same(&self.git_ref, git_ref)
@@ -130,6 +133,7 @@ impl PartialEq for Event {
             && self.is_from_member == *is_from_member
             && self.ref_move == *ref_move
             && self.warm_up == *warm_up
+            && self.is_by_job == *is_by_job
     }
 }
 
@@ -254,6 +258,7 @@ impl Event {
             is_from_member: SinceFormat::default(),
             ref_move: SinceFormat::default(),
             warm_up: SinceFormat::default(),
+            is_by_job: SinceFormat::default(),
         }
     }
 

@@ -131,6 +131,13 @@ split_record! {
     shared network: SinceFormat<5, Option<Arc<crate::NetworkRules>>>,
     /// Whether an allow-list blocks for the job, which then stays off the nodes that cannot enforce it.
     shared needs_network_guard: SinceFormat<5, bool>,
+    shared effects: SinceFormat<6, crate::Effects>,
+    /// See [`crate::NewJob::has_empty_environment`].
+    shared has_empty_environment: SinceFormat<6, bool>,
+    /// Whether a job with [`crate::Effects`] has run before this one, which needs it directly or not.
+    own follows_effects: SinceFormat<6, bool>,
+    /// Whether an environment has refused this job, or a member of this group. `may_fail` does not excuse that.
+    own is_refused: SinceFormat<6, bool>,
 }
 
 impl JobDefinition {
@@ -157,8 +164,13 @@ impl Job {
     /// None while the job is unfinished.
     #[must_use]
     pub fn result(&self) -> Option<Outcome> {
-        self.outcome()
-            .map(|outcome| if self.may_fail && outcome.is_failure() { Outcome::Succeeded } else { outcome })
+        let is_excused = |outcome: Outcome| outcome.is_failure() && self.excuses_failure();
+        self.outcome().map(|outcome| if is_excused(outcome) { Outcome::Succeeded } else { outcome })
+    }
+
+    #[must_use]
+    pub fn excuses_failure(&self) -> bool {
+        self.may_fail && !*self.is_refused
     }
 
     #[must_use]

@@ -65,11 +65,20 @@ impl NewJob {
             is_unsized: SinceFormat::default(),
             path_seconds: SinceFormat::default(),
             network: SinceFormat::default(),
+            effects: SinceFormat::default(),
+            has_empty_environment: SinceFormat::default(),
         }
     }
 }
 
 impl NewJob {
+    /// Returns None if every supported release can read the job.
+    #[must_use]
+    pub fn needed_release(&self) -> Option<Release> {
+        (*self.effects != Effects::None || *self.has_empty_environment)
+            .then_some(Capability::JobEffects.release())
+    }
+
     /// Returns what the job adds to the size of its run, besides its specification.
     #[must_use]
     pub fn own_bytes(&self) -> usize {
@@ -87,11 +96,18 @@ fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
     ))
 }
 
+fn drop_unsupported_hints(jobs: &mut [NewJob], release: Release) {
+    for job in jobs.iter_mut().filter(|_| !release.has(Capability::JobEffects)) {
+        *job.has_empty_environment = false;
+    }
+}
+
 impl JobDecision {
     /// Returns a failure instead if nodes of `release` cannot read one of the jobs.
     #[must_use]
-    pub fn for_release(self, release: Release) -> Self {
-        let Self::Become { jobs, .. } = &self else { return self };
+    pub fn for_release(mut self, release: Release) -> Self {
+        let Self::Become { jobs, .. } = &mut self else { return self };
+        drop_unsupported_hints(jobs, release);
         find_unsupported_job(jobs, release).map_or(self, |reason| Self::Fail { reason })
     }
 }
@@ -150,7 +166,8 @@ impl NewRun {
 
     /// Returns a failed run instead if nodes of `release` cannot read one of the jobs.
     #[must_use]
-    pub fn for_release(self, release: Release) -> Self {
+    pub fn for_release(mut self, release: Release) -> Self {
+        drop_unsupported_hints(&mut self.jobs, release);
         match find_unsupported_job(&self.jobs, release) {
             Some(error) => Self { name: self.name, ..Self::failed(self.id, self.path, error) },
             None => self,
@@ -216,6 +233,22 @@ pub struct NewJob {
     pub path_seconds: SinceFormat<4, u16>,
     /// The lists of `x-troupe.network`. Those of a group also hold for its members.
     pub network: SinceFormat<5, Option<Arc<crate::NetworkRules>>>,
+    pub effects: SinceFormat<6, Effects>,
+    /// Whether the workflow gives the job an environment, and its name has turned out empty by accident.
+    pub has_empty_environment: SinceFormat<6, bool>,
+}
+
+/// Whether a job changes something outside the cluster, as a deployment or a publication does. The queue, retries,
+/// warm-ups and shortcuts all read this.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Effects {
+    /// Nothing in the job's definition suggests any.
+    #[default]
+    None,
+    /// The job has the means, such as secrets or permissions. Many tests have them too.
+    Possible,
+    /// Its environment, name or commands say so.
+    Likely,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

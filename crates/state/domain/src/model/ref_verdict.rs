@@ -35,6 +35,8 @@ pub struct RefVerdict {
     pub last_success: Option<LogIndex>,
     /// The first commits that have failed since then, by `accepted`. One is not enough, because its rerun may pass.
     pub failed_commits: BTreeMap<LogIndex, String>,
+    /// Whether a check has failed that runs only after a deployment. The checks before it cannot mend that.
+    pub has_failed_after_deployment: crate::SinceFormat<6, bool>,
 }
 
 impl RefVerdict {

@@ -57,6 +57,7 @@ split_record! {
     /// If true, jobs see a numeric `github.run_id` and GitHub's workspace path. False for ad hoc runs, and
     /// for runs from before release 0.3 and their reruns, because these values must not change within a run.
     shared has_github_id_and_paths as "is_like_github": SinceFormat<3, bool>,
+    shared rollback: SinceFormat<6, Option<Arc<crate::Rollback>>>,
 }
 
 impl RunKind {

@@ -44,8 +44,10 @@ impl ApplyContext<'_> {
     /// Skips or fails the job if it may not run, however long it waits. Returns whether the job has ended.
     fn end_if_it_must_not_run(&mut self, id: JobId) -> bool {
         self.skip_deployment_in_shadow(id)
+            || self.skip_other_environment(id)
             || self.end_if_labels_missing(id)
             || self.fail_unless_ref_is_listed(id)
             || self.fail_if_environment_is_removed(id)
+            || self.fail_if_environment_is_empty(id)
     }
 }

@@ -1,8 +1,8 @@
-//! Holds runs from forks until somebody approves them.
+//! Holds runs, such as those from forks, until somebody approves them.
 
 use domain::{
-    Capability, JobId, Reply, Review, Right, RunChange, RunId, Subject, limits, not_found, shared_str,
-    wrong_state,
+    ApprovalCause, Capability, JobId, Reply, Review, Right, RunChange, RunId, Subject, limits, not_found,
+    shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,7 +65,12 @@ impl ApplyContext<'_> {
         if waiting.len() >= limits::MAX_UNAPPROVED
             && let Some(first) = waiting.first().copied()
         {
-            let why = match self.state.runs.get(&first).is_some_and(|run| run.event.is_among_many_tags()) {
+            let is_of_fork = |run: &domain::Run| match run.event.approval_cause(true) {
+                // Older releases say the same of a long chain, and all nodes must store the same reason.
+                Some(ApprovalCause::Fork | ApprovalCause::LongChain) | None => true,
+                Some(_) => false,
+            };
+            let why = match self.state.runs.get(&first).is_some_and(|run| !is_of_fork(run)) {
                 true => "too many runs wait for approval",
                 false => "too many runs of forks wait for approval",
             };

@@ -55,7 +55,9 @@ impl ApplyCommand for AcceptDelivery {
     /// Returns the first release that understands this command. Later releases have added fields to events, so the
     /// newest field that is set decides.
     fn since(&self) -> Release {
-        if self.event.ref_move.is_some() {
+        if *self.event.is_by_job {
+            Capability::HeldSenders.release()
+        } else if self.event.ref_move.is_some() {
             Capability::RefHistory.release()
         } else if *self.event.is_from_member {
             Capability::EventOrigins.release()

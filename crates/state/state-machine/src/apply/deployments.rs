@@ -54,7 +54,7 @@ impl ApplyContext<'_> {
             && state.jobs.get(&id).is_some_and(|job| job.environment.is_some())
             && state.attempts_of(id).any(|(_, attempt)| attempt.started_at.0 > 0)
             && !state.reused.contains(&id)
-            && state.purpose(id.run).reports_result()
+            && state.purpose(id.run).notifies()
             && state.repo_of(id.run).is_some_and(|repo| {
                 state.repo_status(repo).link.is_some() && state.repo_has(repo, NewDefault::ForgeDeployments)
             });

@@ -1,9 +1,9 @@
 //! Enforces environment rules: fails jobs whose ref is not allowed, and holds jobs for the wait timer.
 
 use cluster_state::ClusterState;
-use domain::{Job, JobId, JobState, Outcome, RepoId, Run, full_refs};
+use domain::{Environment, Job, JobId, JobState, NewDefault, RepoId, Run, full_refs};
 
-use super::{ApplyContext, truncate_reason};
+use super::ApplyContext;
 use crate::Effect;
 
 fn wait_millis(state: &ClusterState, job: &Job, run: &Run) -> u64 {
@@ -28,8 +28,33 @@ impl ApplyContext<'_> {
         let name = &environment.name;
         let refs = full_refs(&environment.refs);
         let reason = format!("{user} may not use the environment {name:?}, which lists only {refs}");
-        self.state.reasons.insert(id, truncate_reason(&reason));
-        self.move_job(id, JobState::Finished(Outcome::Failed));
+        self.refuse_job(id, &reason);
+        true
+    }
+
+    /// Fails a job whose environment has lost its name, because that may have been one with rules. Older editions only
+    /// warn. Returns whether the job has failed.
+    pub(super) fn fail_if_environment_is_empty(&mut self, id: JobId) -> bool {
+        let job =
+            self.state.jobs.get(&id).filter(|job| *job.has_empty_environment && job.outcome().is_none());
+        let Some((job, repo)) = job.zip(self.state.repo_of(id.run)) else { return false };
+        if !self.state.environments_of(repo).any(Environment::has_rules) {
+            return false;
+        }
+
+        let remedy = "if no environment is meant, end the expression with `|| ''`";
+        if !self.state.repo_has(repo, NewDefault::NamedEnvironments) {
+            let warning = format!(
+                "job {} ran without rules, because the name of its environment is empty; {remedy}",
+                job.key
+            );
+            self.add_warning(id.run, &warning);
+            return false;
+        }
+        self.refuse_job(
+            id,
+            &format!("the name of its environment is empty, so no rules would apply; {remedy}"),
+        );
         true
     }
 

@@ -94,7 +94,20 @@ impl ApplyCommand for ExpandDelivery {
     fn since(&self) -> Release {
         let lists_workflows =
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if self.runs.iter().any(|run| run.hints.is_some()) {
+        if let Some(release) =
+            self.runs.iter().flat_map(|run| &run.jobs).find_map(domain::NewJob::needed_release)
+        {
+            release
+        } else if self.verified.as_ref().is_some_and(|facts| facts.hold.is_some()) {
+            Capability::HeldSenders.release()
+        } else if self
+            .summary
+            .iter()
+            .flat_map(|all| &all.skipped)
+            .any(|one| one.cause == domain::SkipCause::Types)
+        {
+            Capability::CarriedTypes.release()
+        } else if self.runs.iter().any(|run| run.hints.is_some()) {
             Capability::RunOrder.release()
         } else if *self.finding != domain::MoveFinding::Unread {
             Capability::RefHistory.release()

@@ -17,7 +17,7 @@ pub(super) enum PreviousResult {
     Superseded,
 }
 
-/// Records a run that has succeeded, or is unable to. Returns the previous result of its series.
+/// Records a run that has passed, or is unable to. Returns the previous result of its series.
 pub(super) fn record_result(state: &mut ClusterState, id: RunId) -> PreviousResult {
     let Some(run) = state.runs.get(&id) else { return PreviousResult::NoFailure };
     let Some(series) = state.series_of(run) else { return PreviousResult::NoFailure };
@@ -46,9 +46,9 @@ pub(super) fn record_result(state: &mut ClusterState, id: RunId) -> PreviousResu
         _ => PreviousResult::NoFailure,
     };
 
+    let failed = !state.has_passed_on_ref(id, run);
     let mut latest = known.cloned().unwrap_or_default();
     if previous != PreviousResult::Superseded {
-        let failed = run.outcome != Some(Outcome::Succeeded);
         latest = LatestResult { failed, delivery, accepted, number: run.number, ..latest };
     }
     if state.decides_ref_verdict(run) {
@@ -63,7 +63,7 @@ pub(super) fn record_result(state: &mut ClusterState, id: RunId) -> PreviousResu
             previous = match (old.is_red(), new.is_red()) {
                 (true, false) => PreviousResult::Failure,
                 (false, true) => PreviousResult::NoFailure,
-                (true, true) if run.outcome == Some(Outcome::Succeeded) => PreviousResult::Superseded,
+                (true, true) if !failed => PreviousResult::Superseded,
                 _ => previous,
             };
         }

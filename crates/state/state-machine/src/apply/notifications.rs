@@ -69,6 +69,30 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Counts a run as passed on its ref, once only deployments are left that wait or were rejected.
+    pub(super) fn report_passed_checks(&mut self, id: RunId) {
+        let state = &*self.state;
+        let has_passed = |run: &&Run| {
+            state.has_passed_up_to_deployments(id, run)
+                && state.decides_ref_verdict(run)
+                && state.purpose(id).reports_result()
+        };
+        if let Some(run) = state.runs.get(&id).filter(has_passed).cloned() {
+            self.announce_result(id, &run, Outcome::Succeeded);
+        }
+    }
+
+    /// A later run may have mended a failure before that has even happened.
+    fn report_later_passed_checks(&mut self, failed: &Run) {
+        let is_later =
+            |run: &Run| run.repo == failed.repo && run.path == failed.path && run.number > failed.number;
+        let waiting =
+            self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(job, _)| job.run);
+        for id in Vec::from_iter(waiting.filter(|id| self.state.runs.get(id).is_some_and(is_later))) {
+            self.report_passed_checks(id);
+        }
+    }
+
     /// Sends a run's failure to its pusher, who was unknown when the others were told.
     pub(super) fn tell_pusher_of_failure(&mut self, id: RunId) {
         let state = &*self.state;
@@ -96,7 +120,9 @@ impl ApplyContext<'_> {
         let Some(repo) = run.repo.filter(|_| self.has(Capability::Notifications)) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
         let failed = outcome.is_failure();
-        let before = record_result(self.state, id);
+        let is_result =
+            self.state.purpose(id).reports_result() && !(failed && self.state.is_excused_on_ref(id));
+        let before = if is_result { record_result(self.state, id) } else { PreviousResult::NoFailure };
         if !failed && before != PreviousResult::Failure {
             return;
         }
@@ -106,12 +132,15 @@ impl ApplyContext<'_> {
             rules.extend(people_told_of_failure(self.state, id).into_iter().map(person_as_rule));
         }
         self.enqueue_all(id, rules, |state| build_notification(state, id, run, &name, outcome, before));
+        if failed && is_result {
+            self.report_later_passed_checks(run);
+        }
     }
 
     /// Tells of a job that has begun to wait for its reviewers. The jobs of one entry share a message.
     pub(super) fn notify_reviewers(&mut self, job: JobId) {
         let state = &*self.state;
-        let is_told = self.has(Capability::PersonalMail) && state.purpose(job.run).reports_result();
+        let is_told = self.has(Capability::PersonalMail) && state.purpose(job.run).notifies();
         let Some(run) = state.runs.get(&job.run).filter(|_| is_told).cloned() else { return };
         let Some((repo, name)) = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.name.clone())))
         else {

@@ -115,12 +115,14 @@ impl ApplyContext<'_> {
     /// Sends the status and the message of an open run, as soon as it can no longer succeed.
     pub(super) fn report_early_failure(&mut self, id: RunId) {
         let state = &*self.state;
-        // A failure that a partial rerun has reused was reported before.
+        // A failure that a partial rerun has reused was reported before. A rejection is told at the run's end, so that
+        // it hides no check that fails in between.
         let has_turned = self.has(Capability::Verdicts)
             && state.runs.get(&id).is_some_and(|run| run.outcome.is_none() && run.open_jobs < run.jobs)
             && !state.failing_runs.contains(&id)
             && state.run_has(id, NewDefault::EarlyFailure)
             && state.lasting_failures(id).any(|(job, _)| !state.reused.contains(&job))
+            && !state.is_excused_on_ref(id)
             && state.purpose(id).reports_result();
         if has_turned {
             self.state.failing_runs.insert(id, ());

@@ -26,8 +26,11 @@ fn next_unsettled(state: &ClusterState, run: RunId, mut indices: Range<u16>) -> 
 impl ApplyContext<'_> {
     /// Handles a job whose needs have all finished: admits it, skips it, or hands it to the leader to decide.
     pub(super) fn start_or_skip(&mut self, id: JobId) {
-        if self.skip_behind_deployment_in_shadow(id) {
+        if self.skip_behind_deployment_in_shadow(id) || self.skip_behind_other_environment(id) {
             return;
+        }
+        if self.state.jobs.get(&id).is_some_and(|job| self.state.comes_after_effects(id, job)) {
+            self.state.jobs.update(&id, |job| *job.follows_effects = true);
         }
         let Some(job) = self.state.jobs.get(&id) else { return };
         if job.form == JobForm::Undecided {
@@ -58,6 +61,7 @@ impl ApplyContext<'_> {
         }
         self.finish_run(run);
         self.report_early_failure(run);
+        self.report_passed_checks(run);
     }
 
     /// Advances a job's state as far as the run's other jobs allow. Returns whether the change may affect
@@ -131,8 +135,10 @@ impl ApplyContext<'_> {
         self.state.paused_runs.remove(&id);
         self.state.unapproved.remove(&id);
         self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
-        if self.state.purpose(id).reports_result() {
+        if self.state.purpose(id).notifies() {
             self.notify(id, &run, outcome);
+        }
+        if self.state.purpose(id).reports_result() {
             self.queue_run_status(id, Some(outcome));
         }
         self.trigger_workflow_runs(id, Some(outcome));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_state::{RerunAction, RerunScope};
 use domain::{
     Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, QueueHints, Refusal, Reply, RerunOptions,
-    Right, RunId, SinceFormat, SpecBytes, Subject, invalid, limits,
+    Right, Rollback, RunId, SinceFormat, SpecBytes, Subject, invalid, limits,
 };
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +55,7 @@ impl ApplyCommand for StartRerun {
             let most = limits::MAX_KEEP_SECONDS;
             return Err(invalid("keep_seconds", format!("expected 1 to {most} ({} hours)", most / 3600)));
         }
-        let reply = context.rerun_once(self)?;
+        let reply = context.rerun_once(self, None)?;
         if let Reply::Run { id, duplicate: false, .. } = reply {
             context.state.set_rerun_options(id, self.options);
         }
@@ -63,12 +63,19 @@ impl ApplyCommand for StartRerun {
     }
 }
 
+/// What a rerun really repeats, which may be another run than the request names.
+struct Origin {
+    run: RunId,
+    scope: Option<RerunScope>,
+    rollback: Option<Arc<Rollback>>,
+}
+
 impl ApplyContext<'_> {
-    /// Reruns a run, at most once per idempotency key.
-    fn rerun_once(&mut self, request: &StartRerun) -> ApplyResult {
-        let StartRerun { id, of, scope, ref sender, ref key, .. } = *request;
+    /// Reruns a run, at most once per idempotency key. With a reason, the rerun of a job is a rollback.
+    pub(super) fn rerun_once(&mut self, request: &StartRerun, rollback_reason: Option<&str>) -> ApplyResult {
+        let StartRerun { id, of, scope, ref key, .. } = *request;
         if key.is_empty() {
-            return self.rerun(id, of, scope, sender);
+            return self.rerun(request, rollback_reason);
         }
         if key.len() > limits::MAX_KEY_BYTES {
             let why = format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES);
@@ -86,20 +93,19 @@ impl ApplyContext<'_> {
             Some(RerunScope::Job(index)) => 2 + u32::from(index),
         };
         digest[16..20].copy_from_slice(&chosen.to_be_bytes());
+        digest[20] = u8::from(rollback_reason.is_some());
         let stored: Arc<str> = format!("rerun:{key}").into();
         if let Some(reply) = self.find_run_by_key(&stored, key, digest)? {
             return Ok(reply);
         }
-        let made = self.rerun(id, of, scope, sender)?;
+        let made = self.rerun(request, rollback_reason)?;
         self.remember_key(stored, KeyTarget::Run(id), digest);
         Ok(made)
     }
 
-    fn rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, sender: &str) -> ApplyResult {
-        let (of, scope) = match scope {
-            Some(scope) => self.state.on_newest_run(of, scope).map(|(of, scope)| (of, Some(scope)))?,
-            None => (of, None),
-        };
+    fn rerun(&mut self, request: &StartRerun, rollback_reason: Option<&str>) -> ApplyResult {
+        let StartRerun { id, ref sender, .. } = *request;
+        let Origin { run: of, scope, rollback } = self.origin_of_rerun(request, rollback_reason)?;
         let old = self.state.check_rerunnable(of)?.clone();
         let actions = match scope {
             Some(scope) => self.state.plan_rerun(of, scope)?,
@@ -133,7 +139,8 @@ impl ApplyContext<'_> {
             hints: self.hints_for_rerun(of).into(),
         };
         let number = self.take_number(repo);
-        let repeats = RerunSource { run: of, sender, declared: old.declared, jobs: &kept };
+        let repeats =
+            RerunSource { run: of, sender, declared: old.declared, jobs: &kept, rollback: rollback.as_ref() };
         let rerun_of = Some(repeats);
         let event = Arc::clone(&old.event);
         self.create_run(
@@ -141,6 +148,33 @@ impl ApplyContext<'_> {
             RunOrigin { repo, number, delivery: old.delivery, rerun_of, event, by: self.token },
         );
         Ok(Reply::Run { id, number, duplicate: false })
+    }
+
+    fn origin_of_rerun(
+        &self,
+        request: &StartRerun,
+        rollback_reason: Option<&str>,
+    ) -> Result<Origin, Refusal> {
+        let named = request.of;
+        let Some(scope) = request.scope else {
+            return Ok(Origin { run: named, scope: None, rollback: None });
+        };
+
+        let deployment = match (scope, rollback_reason) {
+            (RerunScope::Job(index), Some(_)) => Some(JobId { run: named, index }),
+            _ if self.state.rollback_of(named).is_some() => None,
+            _ => self.state.implied_rollback(named, scope),
+        };
+        if let Some(job) = deployment {
+            let plan = self.state.plan_rollback(job, rollback_reason.unwrap_or_default())?;
+            let scope = Some(RerunScope::Job(plan.job.index));
+            return Ok(Origin { run: plan.job.run, scope, rollback: Some(Arc::new(plan.rollback)) });
+        }
+
+        // The partial rerun of a rollback is another try of it.
+        let (run, scope) = self.state.on_newest_run(named, scope)?;
+        let rollback = self.state.runs.get(&run).and_then(|run| run.rollback.0.clone());
+        Ok(Origin { run, scope: Some(scope), rollback })
     }
 
     /// Copies the jobs' definitions and specifications for a new run, and renumbers their `needs` and `group`
@@ -180,6 +214,8 @@ impl ApplyContext<'_> {
                 is_unsized: job.sizing.is_unsized.into(),
                 path_seconds: 0.into(),
                 network: job.network.clone(),
+                effects: job.effects,
+                has_empty_environment: job.has_empty_environment,
                 environment: job.environment.as_deref().map(ToOwned::to_owned),
                 contexts: contexts.map_or_else(String::new, ToString::to_string),
                 spec: spec as u16,

@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use cluster_state::{HoldReason, REJECTION_WORDS, environment_key};
+use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
     Capability, GroupMember, JobChange, JobId, JobState, Outcome, Release, Reply, RepoId, Review, Right,
     RunId, SinceFormat, Subject, invalid, not_found, shared_str, wrong_state,
@@ -75,8 +76,10 @@ impl ApplyCommand for ReviewJob {
                 None => format!("{sender} did not approve it after the restore"),
             };
             let reason = if comment.is_empty() { reason } else { format!("{reason}: {}", **comment) };
-            context.state.reasons.insert(id, truncate_reason(&reason));
-            context.move_job(id, JobState::Finished(Outcome::Failed));
+            context.refuse_job(id, &reason);
+            if context.has(Capability::SeparateDeployments) {
+                context.queue_run_status(id.run, None);
+            }
         }
         context.settle(id.run);
         Ok(Reply::Done)
@@ -172,9 +175,18 @@ impl ApplyContext<'_> {
     }
 
     fn fail_without_environment(&mut self, id: JobId, name: &str) {
-        self.state
-            .reasons
-            .insert(id, truncate_reason(&format!("its environment {name:?} was removed before it started")));
+        self.refuse_job(id, &format!("its environment {name:?} was removed before it started"));
+    }
+
+    /// Fails a job that its environment does not let start. The jobs behind it must not start either, whatever
+    /// `continue-on-error` says.
+    pub(super) fn refuse_job(&mut self, id: JobId, reason: &str) {
+        if self.has(Capability::SeparateDeployments) && !is_lifted(Rule::LastingRefusals) {
+            for refused in Vec::from_iter(self.state.job_and_enclosing_groups(id)) {
+                self.state.jobs.update(&refused, |job| *job.is_refused |= job.outcome().is_none());
+            }
+        }
+        self.state.reasons.insert(id, truncate_reason(reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));
     }
 

@@ -111,6 +111,7 @@ pub(super) struct RerunSource<'a> {
     pub(super) declared: u16,
     /// For each job of the new run, the matching job of the old run and what the rerun does with it.
     pub(super) jobs: &'a [(JobId, RerunAction)],
+    pub(super) rollback: Option<&'a Arc<domain::Rollback>>,
 }
 
 impl ApplyContext<'_> {
@@ -167,12 +168,8 @@ impl ApplyContext<'_> {
             return false;
         }
 
-        let event = &origin.event;
         let repo = origin.repo.and_then(|id| self.state.repos.get(&id));
-        let is_held_fork = repo.is_some_and(|repo| APPROVE_FORKS.get(repo)) && event.needs_approval();
-        // A long chain of runs that each started the next one is probably a loop. Runs for many tags that
-        // were pushed at once wait, too.
-        is_held_fork || event.ends_long_chain() || event.is_among_many_tags()
+        origin.event.approval_cause(repo.is_some_and(|repo| APPROVE_FORKS.get(repo))).is_some()
     }
 
     fn new_run_record(&self, new: &NewRun, origin: &RunOrigin<'_>) -> Run {
@@ -199,6 +196,7 @@ impl ApplyContext<'_> {
             concurrency: new.concurrency.clone().map(Arc::new),
             error: new.error.as_deref().map(shared_str),
             has_github_id_and_paths: has_github_id_and_paths.into(),
+            rollback: rerun_of.and_then(|source| source.rollback.cloned()).into(),
         };
         Run { number: origin.number, open_jobs: job_count, created_at: self.state.now, ..Run::new(kind) }
     }

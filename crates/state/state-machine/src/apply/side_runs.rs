@@ -19,6 +19,7 @@ pub(super) fn side_run(origin: &Run, title: String) -> RunKind {
         jobs: 1,
         declared: 1,
         concurrency: None,
+        rollback: None.into(),
         ..RunKind::clone(origin)
     }
 }

@@ -71,6 +71,7 @@ impl RunBuilder<'_> {
         new.retry = converted.extension.retry;
         new.spread = converted.extension.spread;
         new.environment = environment.name;
+        new.has_empty_environment = environment.is_empty_by_accident.into();
         new.may_fail = may_fail;
         new.spec = spec;
         new.is_unsized = converted.extension.is_unsized.into();

@@ -41,19 +41,20 @@ pub(super) async fn between(
     if let Ok(changes) = compare(&api.mirrors, repo, &current.commit, &next.commit).await {
         return Ok(changes);
     }
-    // Other nodes may have built both commits.
-    let url = api.mirrors.clone_url(api.queries(None).repo(repo).ok_or(Error::NoRepo)?)?;
-    let source = |git_ref: &String, commit: &String| Source {
-        repo,
-        url: url.clone(),
-        git_ref: git_ref.clone(),
-        commit: commit.clone(),
-    };
-    fetch(api, [source(&next.git_ref, &next.commit), source(&current.git_ref, &current.commit)]).await?;
+    fetch(api, repo, &[(&next.git_ref, &next.commit), (&current.git_ref, &current.commit)]).await?;
     compare(&api.mirrors, repo, &current.commit, &next.commit).await
 }
 
-async fn fetch(api: &Api, sources: [Source; 2]) -> Result<(), Error> {
+/// Fetches commits, each with its ref, that only other nodes may have built.
+pub(super) async fn fetch(api: &Api, repo: RepoId, commits: &[(&str, &str)]) -> Result<(), Error> {
+    let url = api.mirrors.clone_url(api.queries(None).repo(repo).ok_or(Error::NoRepo)?)?;
+    let sources = Vec::from_iter(commits.iter().map(|&(git_ref, commit)| Source {
+        repo,
+        url: url.clone(),
+        git_ref: git_ref.to_owned(),
+        commit: commit.to_owned(),
+    }));
+
     let permit = FETCH_PERMITS.try_acquire().map_err(|_| Error::Fetching)?;
     let mirrors = api.mirrors.clone();
     let work = Box::pin(async move {

@@ -6,7 +6,7 @@ use common::text::{count, shorten};
 use domain::{Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::changes;
-use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
+use crate::dto::{CommitChanges, DeploymentWarning, NO_APPROVER, VerdictView};
 use crate::query::{Checks, EnvironmentState, RunQueries, awaits_own_result};
 
 /// The most serious comes first. The sets hold the names of workflows.
@@ -15,6 +15,12 @@ pub(super) enum Warning {
     ChecksFailed(BTreeSet<String>),
     GoesBack { environment: String, removed: u64 },
     Diverges { environment: String, removed: u64 },
+    BringsBack { has_newer: bool, commits: u64, run_number: u64, reason: String },
+    LeftBranch(String),
+    NoApprover,
+    HasRejectedCommit { commit: String, why: String },
+    OtherEnvironments(BTreeSet<String>),
+    StartsFollowers(BTreeSet<String>),
     ArtifactMissing,
     UntrustedFiles(String),
     Rejected(String),
@@ -47,6 +53,24 @@ impl Warning {
                     commits(removed)
                 ),
             ),
+            Self::BringsBack { commits: number, run_number, reason, .. } => {
+                let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+                let removed = commits(number);
+                ("brings_back", format!("this brings back {removed} that the rollback in run #{run_number} has removed{reason}"))
+            }
+            Self::LeftBranch(branch) => ("left_branch", format!("this commit is no longer on the branch {branch}")),
+            Self::NoApprover => ("no_approver", NO_APPROVER.to_owned()),
+            Self::HasRejectedCommit { commit, why } => {
+                ("rejected_commit", format!("this includes commit {commit:.7}, which was rejected here: {why}"))
+            }
+            Self::OtherEnvironments(names) => (
+                "other_environments",
+                format!("a rerun also deploys to {}; a rollback does not", list(names)),
+            ),
+            Self::StartsFollowers(paths) => (
+                "starts_followers",
+                format!("a rerun also starts {}, which may deploy to other environments; a rollback does not", list(paths)),
+            ),
             Self::ArtifactMissing => ("artifact_missing", "the job downloads an artifact that its run lacks; if that has expired or was deleted, rerun all jobs".to_owned()),
             Self::UntrustedFiles(why) => {
                 ("untrusted_files", format!("the job may get untrusted files: {why}"))
@@ -73,8 +97,15 @@ impl Warning {
                 ),
             ),
         };
-        let is_serious =
-            matches!(self, Self::ChecksFailed(_) | Self::GoesBack { .. } | Self::Diverges { .. });
+        // Newer commits may mend what was rolled back.
+        let is_serious = matches!(
+            self,
+            Self::ChecksFailed(_)
+                | Self::GoesBack { .. }
+                | Self::Diverges { .. }
+                | Self::BringsBack { has_newer: false, .. }
+                | Self::LeftBranch(_)
+        );
         DeploymentWarning { code: code.to_owned(), message, is_serious }
     }
 }
@@ -82,6 +113,8 @@ impl Warning {
 /// The commit's verdict is pending while the job waits, so this looks at what each workflow still has to do.
 pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictView) -> Vec<Warning> {
     let mut all = Vec::from_iter(verdict.gaps.iter().map(|gap| Warning::ChecksMissing(gap.message.clone())));
+    // A rollback is not part of the verdict, but the run that it repeats is.
+    let job = queries.run(job.run).and_then(|run| Some(run.rollback.as_ref()?.to)).unwrap_or(job);
     let mut failed = BTreeSet::new();
     let mut unfinished = BTreeSet::new();
     let mut has_passed_check = false;

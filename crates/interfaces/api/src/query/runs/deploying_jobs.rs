@@ -1,6 +1,12 @@
 //! Answers what a review asks about one job that may deploy.
 
-use domain::{Action, BuiltinAction, Job, JobForm, JobId, JobState, Outcome, Run, RunId};
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_state::{RerunScope, RollbackPlan};
+use domain::{
+    ANY_WORKFLOW, Action, BuiltinAction, Job, JobForm, JobId, JobState, Outcome, Run, RunId, Timestamp,
+    WorkflowRunTrigger,
+};
 
 use super::RunQueries;
 use crate::problem::{Code, Problem};
@@ -54,6 +60,77 @@ impl RunQueries {
         let (first, job) = members.next().or_else(|| Some((id, self.job(id)?)))?;
         (job.environment.is_some() && members.all(|(_, other)| other.environment == job.environment))
             .then_some(first)
+    }
+
+    /// Fails with the same refusals as the rollback itself.
+    pub fn plan_rollback(&self, id: JobId) -> Result<RollbackPlan, Problem> {
+        Ok(self.state.plan_rollback(id, "")?)
+    }
+
+    pub(crate) fn end_before_reviews(&self, run: RunId) -> Option<Timestamp> {
+        self.state.end_before_reviews(run)
+    }
+
+    /// Returns whether nobody could approve a waiting job, or a rollback to it that the viewer starts.
+    pub(crate) fn lacks_approver(&self, id: JobId, is_new_rollback: bool) -> bool {
+        if !is_new_rollback {
+            return self.job(id).is_some_and(|job| job.outcome().is_none())
+                && self.state.approval_of(id).is_none()
+                && self.state.lacks_approver(id);
+        }
+        let environment =
+            self.job(id).zip(self.run(id.run)).and_then(|(job, run)| self.state.environment_of(job, run));
+        environment
+            .zip(self.viewer)
+            .is_some_and(|(rules, viewer)| self.state.lacks_approver_besides(rules, viewer))
+    }
+
+    /// Returns the outputs of the jobs that a job or one of its groups needs, by `JOB.NAME`.
+    pub(crate) fn needed_outputs(&self, id: JobId) -> BTreeMap<String, String> {
+        let enclosing = self.state.job_and_enclosing_groups(id).filter_map(|id| self.job(id));
+        let needs =
+            Vec::from_iter(enclosing.flat_map(|job| job.needs.iter()).map(|&index| JobId { index, ..id }));
+        let is_needed =
+            |other: JobId| self.state.job_and_enclosing_groups(other).any(|one| needs.contains(&one));
+
+        let mut all = BTreeMap::new();
+        for (other, job) in self.jobs_of(id.run).filter(|(other, _)| is_needed(*other)) {
+            let outputs = self.state.outputs.get(&other).into_iter().flat_map(|outputs| outputs.iter());
+            all.extend(outputs.map(|(name, value)| (format!("{}.{name}", job.key), value.clone())));
+        }
+        all
+    }
+
+    /// Returns the other environments that the rerun of a job would deploy to, and the workflows that would follow it.
+    pub(crate) fn side_effects_of_rerun(&self, id: JobId) -> (BTreeSet<String>, BTreeSet<String>) {
+        let scope = RerunScope::Job(id.index);
+        let stands_alone =
+            self.state.rollback_of(id.run).is_some() || self.state.implied_rollback(id.run, scope).is_some();
+        let (Some(run), Ok(jobs), false) =
+            (self.run(id.run), self.jobs_to_rerun(id.run, scope), stands_alone)
+        else {
+            return Default::default();
+        };
+
+        let environment_of = |id: &JobId| self.job(*id)?.environment.as_deref().map(str::to_lowercase);
+        let mut environments = BTreeSet::from_iter(jobs.iter().filter_map(environment_of));
+        environments.retain(|other| Some(other) != environment_of(&id).as_ref());
+
+        let follows =
+            run.repo.and_then(|repo| self.triggers(repo)).into_iter().flat_map(|all| all.follows.iter());
+        let is_started = |one: &&WorkflowRunTrigger| {
+            one.workflows
+                .iter()
+                .any(|name| **name == *run.name || name == ANY_WORKFLOW && *one.path != *run.path)
+        };
+        (environments, follows.filter(is_started).map(|one| one.path.clone()).collect())
+    }
+
+    /// Returns the commit of a run's branch. The inner None means that the branch was deleted.
+    pub(crate) fn head_of_branch(&self, run: &Run) -> Option<Option<&str>> {
+        let git_ref =
+            Some(&run.event.git_ref).filter(|name| name.starts_with("refs/heads/") && run.event.is_real())?;
+        Some(self.state.ref_history(run.repo?, git_ref)?.head().map(|commit| &**commit))
     }
 
     /// Fails for a matrix or a called workflow, and names its members.

@@ -8,12 +8,14 @@ use domain::{Job, JobId, Outcome, RepoId, Right, Run, RunId, Subject, Timestamp}
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
-use crate::dto::DeploymentView;
+use crate::dto::{DeploymentFate, DeploymentView};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
 /// The state of environments comes from this many old deployments, and from each one's last success.
 const MAX_OLD_DEPLOYMENTS: usize = 30;
+/// A preview asks git about this many rollbacks, and as many rejections.
+const MAX_SETBACKS: usize = 10;
 
 /// What an environment has now, and what is on its way there.
 #[derive(Default)]
@@ -22,6 +24,8 @@ pub struct EnvironmentState {
     pub current: Option<DeploymentView>,
     /// Whether `current` is missing because its run was deleted.
     pub is_current_deleted: bool,
+    /// Where the next rollback would go: the last success of another commit that was not rolled back itself.
+    pub rollback_target: Option<DeploymentView>,
     /// The last success of another commit.
     pub previous: Option<DeploymentView>,
     /// Whether `previous` had a later commit of the same branch, or a later tag, as after a rollback or a slow build.
@@ -30,6 +34,10 @@ pub struct EnvironmentState {
     pub broken: Option<DeploymentView>,
     /// Newest first.
     pub open: Vec<DeploymentView>,
+    /// The rollbacks that have succeeded, each with the deployment that it has replaced. Newest first.
+    pub rollbacks: Vec<(DeploymentView, DeploymentView)>,
+    /// Newest first.
+    pub rejected: Vec<DeploymentView>,
 }
 
 struct Deployment<'a> {
@@ -116,6 +124,8 @@ impl Runs<'_> {
             current_of(repo, BTreeSet::from_iter(listed.map(|one| one.environment)))
         };
         let mut old = self.known.scan(current_of_recent).await?;
+        // Later deployments decide the fates of those on this page.
+        old.extend(cursor.map(|_| last_deployments(repo, only.clone())));
         // The cursor's own deployment is among those found.
         old.push(RunQuery::Deployments { repo, environment: only.clone(), end: cursor, limit: limit + 2 });
         self.load(old).await?.scan(move |queries| queries.deployment_page(repo, only.as_deref(), &page)).await
@@ -174,10 +184,78 @@ impl RunQueries {
         let all = Vec::from_iter(self.deployments(repo, |key| only.is_none_or(|only| only == key)));
         let current = self.current_deployments(repo, &all);
         let listed = all.iter().filter(|one| page.cursor.is_none_or(|cursor| one.id < cursor));
-        let is_current = |one: &Deployment<'_>| {
-            current.get(one.environment.as_str()).is_some_and(|last| last.id == one.id)
+        let view = |one: &Deployment<'_>| {
+            let own = Vec::from_iter(all.iter().filter(|other| other.environment == one.environment));
+            let current = current.get(one.environment.as_str()).copied();
+            let target = current.and_then(|current| self.rollback_target(&own, current));
+            DeploymentView {
+                is_current: current.is_some_and(|current| current.id == one.id),
+                is_previous: target.is_some_and(|target| target.id == one.id),
+                ..self.deployment_view(one, &own)
+            }
         };
-        Page::take(page.limit, listed.map(|one| (one.id, self.deployment_view(one, is_current(one)))))
+        Page::take(page.limit, listed.map(|one| (one.id, view(one))))
+    }
+
+    /// Returns whether `one` has the code of an earlier run than `other`. A rerun has the code of its first run.
+    fn is_older(&self, one: &Deployment<'_>, other: &Deployment<'_>) -> bool {
+        self.first_run_id(one.id.run) < self.first_run_id(other.id.run)
+    }
+
+    /// Returns the first rollback after a deployment, to an older one. Until release 0.5, a rollback was any rerun.
+    fn rollback_after<'a>(
+        &self,
+        one: &Deployment<'_>,
+        own: &[&'a Deployment<'a>],
+    ) -> Option<&'a Deployment<'a>> {
+        let has_undone = |other: &&Deployment<'_>| {
+            other.run.rerun_of.is_some()
+                && other.has_succeeded()
+                && other.end() > one.end()
+                && other.run.event.commit != one.run.event.commit
+                && self.is_older(other, one)
+        };
+        own.iter().copied().filter(has_undone).min_by_key(|other| other.end())
+    }
+
+    fn rollback_target<'a>(
+        &self,
+        own: &[&'a Deployment<'a>],
+        current: &Deployment<'_>,
+    ) -> Option<&'a Deployment<'a>> {
+        let mut earlier = own.to_vec();
+        earlier.retain(|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit);
+        earlier.sort_by_key(|one| Reverse(one.end()));
+        earlier.into_iter().find(|one| self.is_older(one, current) && self.rollback_after(one, own).is_none())
+    }
+
+    /// `own` are the deployments to the same environment.
+    fn fate(&self, one: &Deployment<'_>, own: &[&Deployment<'_>]) -> Option<DeploymentFate> {
+        let fate = |code: &str, message| Some(DeploymentFate { code: code.to_owned(), message });
+        if self.is_rejected_job(one.id) {
+            return fate("rejected", self.job_view_builder(crate::now())(one.id, one.job).reason?);
+        }
+        if one.has_succeeded() {
+            let by = self.rollback_after(one, own)?.run;
+            let sender = self.sender_name(by.rerun_by.as_deref().unwrap_or_default());
+            let reason =
+                by.rollback.as_ref().map(|rollback| &rollback.reason).filter(|reason| !reason.is_empty());
+            let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+            return fate("rolled_back", format!("{sender} has rolled it back in run #{}{reason}", by.number));
+        }
+
+        let has_overtaken = |other: &&&Deployment<'_>| {
+            other.has_succeeded()
+                && other.job.finished_at > one.run.created_at
+                && (one.job.outcome().is_none() || other.end() < one.end())
+                && self.is_older(one, other)
+        };
+        let by = own
+            .iter()
+            .filter(has_overtaken)
+            .min_by_key(|other| other.end())
+            .filter(|_| one.job.attempts == 0)?;
+        fate("overtaken", format!("the later run #{} was deployed while it waited", by.run.number))
     }
 
     fn environment_states(
@@ -227,12 +305,24 @@ impl RunQueries {
         let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
             let refs = [current, previous].map(|one| &one.run.event.git_ref);
             (refs[0] == refs[1] || refs.iter().all(|name| name.starts_with("refs/tags/")))
-                && self.first_run_id(current.id.run) < self.first_run_id(previous.id.run)
+                && self.is_older(current, previous)
         });
-        let view = |one: &Deployment<'_>| self.deployment_view(one, false);
+        let view = |one: &Deployment<'_>| self.deployment_view(one, own);
+
+        let mut successes = Vec::from_iter(own.iter().copied().filter(|one| one.has_succeeded()));
+        successes.sort_by_key(|one| Reverse(one.end()));
+        let is_rollback = |pair: &&[&Deployment<'_>]| {
+            pair[0].run.rerun_of.is_some() && pair[0].run.event.commit != pair[1].run.event.commit
+        };
+        let rollbacks = successes.windows(2).filter(is_rollback).take(MAX_SETBACKS);
+        let rejected = own.iter().copied().filter(|one| self.is_rejected_job(one.id)).take(MAX_SETBACKS);
+
         EnvironmentState {
             name: name.to_owned(),
-            current: current.map(|one| self.deployment_view(one, true)),
+            current: current.map(|one| DeploymentView { is_current: true, ..view(one) }),
+            rollback_target: current.and_then(|current| self.rollback_target(own, current)).map(view),
+            rollbacks: rollbacks.map(|pair| (view(pair[0]), view(pair[1]))).collect(),
+            rejected: rejected.map(view).collect(),
             is_current_deleted: current.is_none()
                 && self.state.deleted_deployments.contains(&(repo, name.to_lowercase().into())),
             previous: previous.map(view),
@@ -259,7 +349,7 @@ impl RunQueries {
         })
     }
 
-    fn deployment_view(&self, deployment: &Deployment<'_>, is_current: bool) -> DeploymentView {
+    fn deployment_view(&self, deployment: &Deployment<'_>, own: &[&Deployment<'_>]) -> DeploymentView {
         let Deployment { id, job, run, .. } = *deployment;
         let approval = self.state.approval_of(id);
         DeploymentView {
@@ -278,8 +368,16 @@ impl RunQueries {
                 .and_then(domain::Attempt::environment_url)
                 .map(str::to_owned),
             status: job.outcome().map_or(job.state.as_str(), Outcome::as_str).to_owned(),
-            is_current,
+            is_current: false,
             finished_at: job.outcome().map(|_| job.finished_at.0),
+            is_previous: false,
+            rollback: run.rollback.as_deref().map(Into::into),
+            fate: self.fate(deployment, own),
+            artifacts: self
+                .state
+                .downloaded_artifacts(id)
+                .map(|one| (one.name.clone(), one.digest.clone()))
+                .collect(),
         }
     }
 }

@@ -1,17 +1,36 @@
-//! The signs that a run deploys or publishes.
+//! The signs that a job deploys or publishes.
 
-use cluster_state::internals::{IMAGE_ACTION, Signs};
+use cluster_state::internals::{IMAGE_ACTION, mark_effects};
 use domain::{
-    Action, ActionSource, Event, EventKind, JobSpec, NewJob, NewRun, Program, RunId, Runtime, SpecBytes,
-    StepSpec,
+    Action, ActionSource, Effects, Event, EventKind, JobSpec, NewJob, Program, Runtime, SpecBytes, StepSpec,
 };
 
-fn signs(action: Action, contexts: &str) -> (bool, bool) {
+fn spec(action: Action) -> SpecBytes {
     let spec = JobSpec { steps: vec![StepSpec { action, ..StepSpec::default() }], ..JobSpec::default() };
-    let job = NewJob { contexts: contexts.to_owned(), ..NewJob::named("test") };
-    let specs = vec![SpecBytes(codec::encode(&spec).unwrap().into())];
-    let signs = Signs::from_run(&Event::new(EventKind::Push), &NewRun::new(RunId(1), "CI", vec![job], specs));
-    (!signs.is_empty(), signs.is_clear())
+    SpecBytes(codec::encode(&spec).unwrap().into())
+}
+
+fn signs(action: Action, contexts: &str) -> (bool, bool) {
+    let mut jobs = [NewJob { contexts: contexts.to_owned(), ..NewJob::named("test") }];
+    mark_effects(&Event::new(EventKind::Push), "CI", &mut jobs, &[spec(action)]);
+    (*jobs[0].effects != Effects::None, *jobs[0].effects == Effects::Likely)
+}
+
+#[test]
+fn name_of_the_workflow_goes_to_the_jobs_with_the_strongest_signs() {
+    use Effects::{Likely, None, Possible};
+    for (kind, workflow, keys, expected) in [
+        (EventKind::Push, "Build and deploy", ["test", "deploy"], [None, Likely]),
+        (EventKind::Push, "Deploy", ["test", "release"], [None, Likely]),
+        (EventKind::Push, "Deploy", ["test", "ship"], [Likely, Likely]),
+        (EventKind::Push, "CI", ["test", "release"], [None, Possible]),
+        (EventKind::PullRequest, "CI", ["test", "release"], [None, None]),
+        (EventKind::PullRequest, "Preview", ["test", "release"], [None, Likely]),
+    ] {
+        let mut jobs = keys.map(NewJob::named);
+        mark_effects(&Event::new(kind), workflow, &mut jobs, &[spec(Action::default())]);
+        assert_eq!(jobs.map(|job| *job.effects), expected, "{workflow} {keys:?}");
+    }
 }
 
 fn image_action(name: &str, value: &str) -> Action {

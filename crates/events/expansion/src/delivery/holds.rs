@@ -1,0 +1,62 @@
+//! Decides whether an option of the repository holds an event's runs for approval, as GitHub would. Pure.
+
+use cluster_state::ClusterState;
+use cluster_state::options::{APPROVE_PUBLIC_TARGETS, HELD_SENDERS, in_edition};
+use domain::{ApprovalCause, Edition, Event, EventKind, Repo, RepoId};
+use workflow::contexts;
+
+/// `event` must have its other verified facts.
+pub(super) fn find(state: &ClusterState, id: RepoId, repo: &Repo, event: &Event) -> Option<ApprovalCause> {
+    let is_public = event.verified.as_ref().is_some_and(|facts| *facts.is_private == Some(false));
+    if has_held_sender(state, id, repo, event) {
+        Some(ApprovalCause::HeldSender)
+    } else if event.kind == EventKind::PullRequestTarget && is_public && APPROVE_PUBLIC_TARGETS.get(repo) {
+        Some(ApprovalCause::PublicTarget)
+    } else {
+        None
+    }
+}
+
+/// Returns a warning if only the repository's edition lets the runs start at once.
+pub(super) fn missing_hold_warning(
+    state: &ClusterState,
+    id: RepoId,
+    repo: &Repo,
+    event: &Event,
+) -> Option<String> {
+    if repo.edition() >= Edition::V0_6
+        || state.release < Edition::V0_6.release()
+        || find(state, id, repo, event).is_some()
+    {
+        return None;
+    }
+
+    let runs = match find(state, id, &in_edition(repo, Edition::V0_6), event)? {
+        ApprovalCause::PublicTarget => "pull_request_target in a public repository",
+        _ => "the runs of coding agents",
+    };
+    Some(format!(
+        "GitHub does not start {runs} by itself, but this run has started; to hold such runs for approval: troupe edition \
+         upgrade {}",
+        repo.name
+    ))
+}
+
+fn has_held_sender(state: &ClusterState, id: RepoId, repo: &Repo, event: &Event) -> bool {
+    // A follower has the sender of its cause, which somebody has approved. Its own code is the default branch's.
+    if event.kind == EventKind::WorkflowRun || event.is_trial() {
+        return false;
+    }
+
+    // Whoever labels or reopens a pull request has not approved its commits.
+    let history = state.ref_history(id, &event.git_ref).filter(|_| event.kind.builds_pull_request());
+    let pushes =
+        history.into_iter().flat_map(|history| &history.steps).filter(|step| *step.commit == *event.commit);
+    // GitHub gives its agents short logins, such as Copilot. Only the address of their page names the App.
+    let page = contexts::text_at(&contexts::payload(event), &["sender", "html_url"]);
+    let app = page.rsplit_once("/apps/").map(|(_, name)| format!("{name}[bot]"));
+
+    let held = HELD_SENDERS.get(repo);
+    let mut senders = pushes.map(|step| &*step.pusher).chain([event.sender.as_str()]).chain(app.as_deref());
+    senders.any(|sender| held.iter().any(|one| one.eq_ignore_ascii_case(sender)))
+}

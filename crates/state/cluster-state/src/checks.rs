@@ -1,0 +1,109 @@
+//! Tells a run's checks from the deployments that wait for a person (docs/adr/0103).
+
+use std::collections::BTreeSet;
+
+use domain::planted_bugs::{Rule, is_lifted};
+use domain::{Capability, Job, JobForm, JobId, JobState, Outcome, Run, RunId};
+
+use crate::ClusterState;
+
+impl ClusterState {
+    /// Returns whether a run counts as passed on its ref, although its deployments wait or were rejected.
+    #[must_use]
+    pub fn has_passed_up_to_deployments(&self, id: RunId, run: &Run) -> bool {
+        if !self.separates_deployments() || !matches!(run.outcome, None | Some(Outcome::Failed)) {
+            return false;
+        }
+        let is_stopped = |id: JobId, job: &Job| job.state == JobState::Held || self.is_rejected_job(id);
+        let stopped = self.jobs_of(id).filter(|(id, job)| job.environment.is_some() && is_stopped(*id, job));
+        let stopped = BTreeSet::from_iter(stopped.map(|(id, _)| id.index));
+        if stopped.is_empty() {
+            return false;
+        }
+
+        let behind = self.jobs_behind(id, &stopped);
+        let others =
+            self.jobs_of(id).filter(|(id, _)| !stopped.contains(&id.index) && !self.has_members(*id));
+        let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|(id, _)| behind.contains(&id.index));
+        let has_passed =
+            earlier.iter().all(|(id, job)| job.outcome().is_some() && !self.went_wrong(*id, job))
+                && earlier.iter().any(|(_, job)| job.result() == Some(Outcome::Succeeded))
+                && !later.iter().any(|(id, job)| self.went_wrong(*id, job));
+
+        // A check that waits for the deployment has not passed. The others can only mend a failure of their own.
+        let has_later_check = later.iter().any(|(_, job)| job.environment.is_none());
+        let latest = self.series_of(run).and_then(|series| self.latest_results.get(&series));
+        let standing = latest.and_then(|latest| latest.verdict.as_deref());
+        let mends_failure = standing.is_some_and(|one| one.is_red() && !*one.has_failed_after_deployment);
+        has_passed && (!has_later_check || mends_failure)
+    }
+
+    /// Returns whether a run has failed only by rejections, which say nothing about its ref.
+    #[must_use]
+    pub fn is_excused_on_ref(&self, run: RunId) -> bool {
+        let mut failures = self.lasting_failures(run).peekable();
+        self.separates_deployments()
+            && failures.peek().is_some()
+            && failures.all(|(id, _)| self.is_rejected_job(id))
+    }
+
+    pub(crate) fn has_failed_after_deployment(&self, run: RunId) -> bool {
+        let deployments = self.jobs_of(run).filter(|(_, job)| job.environment.is_some());
+        let behind = self.jobs_behind(run, &deployments.map(|(id, _)| id.index).collect());
+        let is_later_check = |(id, job): (JobId, &Job)| {
+            behind.contains(&id.index) && job.environment.is_none() && !self.has_members(id)
+        };
+        self.separates_deployments() && self.lasting_failures(run).any(is_later_check)
+    }
+
+    /// Returns when the last of a run's jobs has ended that waited for no reviewer. None if no job has waited for one.
+    #[must_use]
+    pub fn end_before_reviews(&self, run: RunId) -> Option<domain::Timestamp> {
+        let is_reviewed = |id: &JobId| self.reviews.contains(id) || self.is_rejected_job(*id);
+        let reviewed =
+            BTreeSet::from_iter(self.jobs_of(run).map(|(id, _)| id).filter(is_reviewed).map(|id| id.index));
+        if reviewed.is_empty() {
+            return None;
+        }
+
+        let behind = self.jobs_behind(run, &reviewed);
+        let is_earlier =
+            |id: JobId| !reviewed.contains(&id.index) && !behind.contains(&id.index) && !self.has_members(id);
+        let ends = self.jobs_of(run).filter(|(id, _)| is_earlier(*id)).map(|(_, job)| job.finished_at);
+        ends.chain(self.runs.get(&run).map(|run| run.created_at)).max()
+    }
+
+    fn separates_deployments(&self) -> bool {
+        self.release.has(Capability::SeparateDeployments) && !is_lifted(Rule::ChecksDecideRef)
+    }
+
+    fn went_wrong(&self, id: JobId, job: &Job) -> bool {
+        job.outcome() == Some(Outcome::Cancelled)
+            || job.outcome().is_some_and(Outcome::is_failure) && !self.is_failure_allowed(id)
+    }
+
+    fn has_members(&self, id: JobId) -> bool {
+        self.jobs.get(&id).is_some_and(|job| matches!(job.form, JobForm::Group { .. }))
+            && self.members(id.run, id.index).next().is_some()
+    }
+
+    /// Returns the jobs that cannot start before one of `first` has ended.
+    fn jobs_behind(&self, run: RunId, first: &BTreeSet<u16>) -> BTreeSet<u16> {
+        let with_groups = |index: u16| self.job_and_enclosing_groups(JobId { run, index }).map(|id| id.index);
+        let mut blocking = BTreeSet::from_iter(first.iter().copied().flat_map(with_groups));
+        let mut behind = BTreeSet::new();
+        loop {
+            let known = behind.len();
+            for (id, job) in self.jobs_of(run) {
+                let waits = job.needs.iter().any(|need| blocking.contains(need))
+                    || job.group.is_some_and(|group| behind.contains(&group));
+                if waits && behind.insert(id.index) {
+                    blocking.extend(with_groups(id.index));
+                }
+            }
+            if behind.len() == known {
+                return behind;
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! What sets a rollback apart from other reruns (docs/adr/0103).
+
+use serde::{Deserialize, Serialize};
+
+use crate::{JobId, Material};
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Rollback {
+    /// The deployment that is repeated. Its run may be gone.
+    pub to: JobId,
+    /// The only environment that the run changes.
+    pub environment: String,
+    /// May be empty.
+    pub reason: String,
+    /// What the repeated jobs have downloaded then, from the other jobs of their run.
+    pub own_artifacts: Vec<Material>,
+    /// What they have downloaded from other runs.
+    pub foreign_artifacts: Vec<Material>,
+}
+
+/// A rollback would get other files than its deployment had.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot roll back: the artifact {0:?} has expired, or was deleted or replaced since the deployment")]
+pub struct LostArtifact(pub String);
+
+impl Rollback {
+    /// Fails if the deployment had other contents under the name of this artifact.
+    pub fn check_download(&self, wanted: &Material) -> Result<(), LostArtifact> {
+        let all = self.own_artifacts.iter().chain(&self.foreign_artifacts);
+        let mut of_name = all.filter(|one| one.name == wanted.name).peekable();
+        if of_name.peek().is_some() && of_name.all(|one| one.digest != wanted.digest) {
+            return Err(LostArtifact(wanted.name.clone()));
+        }
+        Ok(())
+    }
+
+    /// Fails unless a run has all of [`Self::own_artifacts`]. A download by pattern would not notice that one is gone.
+    pub fn check_present(&self, present: &[Material]) -> Result<(), LostArtifact> {
+        let is_present = |wanted: &Material| {
+            present.iter().any(|one| one.name == wanted.name && one.digest == wanted.digest)
+        };
+        match self.own_artifacts.iter().find(|wanted| !is_present(wanted)) {
+            Some(lost) => Err(LostArtifact(lost.name.clone())),
+            None => Ok(()),
+        }
+    }
+}
