@@ -16,7 +16,10 @@ async fn one_command_shows_what_changes_and_switches() {
     assert!(team.set("edition upgrade").await.contains("the edition is 0.6 already"));
 
     let said = team.set("edition upgrade --to 0.3").await;
-    assert!(said.contains("team/demo, from 0.6 to 0.3:\n") && said.contains("off: jobs get a rootless"), "{said}");
+    assert!(
+        said.contains("team/demo, from 0.6 to 0.3:\n") && said.contains("off: jobs get a rootless"),
+        "{said}"
+    );
     team.register(
         "other/new",
         serde_json::json!({ "job_statuses": true, "combined_status": true, "reuse_setup": true }),

@@ -268,7 +268,10 @@ async fn run_is_rejected_rerun_and_approved_and_the_feeds_follow() {
     node.run_until(is_held).await;
     let feed =
         stranger.request(Method::GET, "/cctray.xml").basic_auth("any", Some(&secret)).send().await.unwrap();
-    assert_in_order(&feed.text().await.unwrap(), &["demo :: A &amp; B", "Building", "Unknown", &again.replace("/runs/", "")]);
+    assert_in_order(
+        &feed.text().await.unwrap(),
+        &["demo :: A &amp; B", "Building", "Unknown", &again.replace("/runs/", "")],
+    );
     browser.submit(&format!("{}.1/approve", again.replace("runs", "jobs")), "").await;
     node.run_until(|run| run["outcome"] == "succeeded").await;
     assert_in_order(&browser.page(&again).await, &["rerun by ann", "reused from", "approved by ann"]);

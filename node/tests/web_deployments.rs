@@ -344,7 +344,7 @@ async fn fix_that_waits_during_a_rollback_does_not_go_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_makes_no_branch_green_if_a_later_job_is_skipped_or_fails() {
-    for (condition, words) in [("success()", "main has no full result"), ("always()", "main is red")] {
+    for (condition, words) in [("success()", "main has no result yet"), ("always()", "main is red")] {
         let steps = "[run: 'test ${{ needs.ship.result }} = success']";
         let team = start(&format!(
             "{DEPLOY}  smoke: {{needs: ship, if: {condition}, runs-on: linux, steps: {steps}}}"
@@ -376,7 +376,7 @@ async fn rejection_hides_no_check_that_is_unfinished_or_cancelled() {
     team.send("push", &team.push_of("refs/heads/topic", "ann")).await;
     let is_cancelled = |run: &Value| run["jobs"][3]["outcome"] == "cancelled";
     team.node.get_until(&format!("/v1/runs/{}", pushed.run), "the cancel", is_cancelled).await;
-    assert_has(&browser.page("/repos/team/demo").await, &["main has no full result"]);
+    assert_has(&browser.page("/repos/team/demo").await, &["main has no result yet"]);
     assert_eq!(warnings(&team, &pushed.run).await, ["checks_failed"]);
     team.node.stop().await;
 }

@@ -310,7 +310,9 @@ impl World {
     fn new_run(&mut self, workflow: Workflow, event: &Event, has_conflict: bool) -> NewRun {
         let skips_one_in = if is_move(event) { 10 } else { 2 };
         let jobs = Vec::from_iter(workflow.jobs().iter().map(|&key| match key {
-            "publish" if self.one_in(3) => NewJob { needs: vec![2], ..NewJob::named(key) },
+            "publish" if event.commit.ends_with(['1', '4', '7']) => {
+                NewJob { needs: vec![2], ..NewJob::named(key) }
+            }
             "publish" => NewJob { needs: vec![2], condition: Condition::Always, ..NewJob::named(key) },
             "deploy" if self.one_in(3) => NewJob {
                 form: JobForm::Undecided,

@@ -88,6 +88,11 @@ impl World {
     }
 
     fn release(&mut self, id: JobId, job: &Job) {
+        // People look at the branch before they decide.
+        if !self.is_calm {
+            self.empty_outbox();
+        }
+
         let run = id.run;
         let by = self.developer();
         let sender = self.sender(by);

@@ -276,8 +276,9 @@ impl Model {
                     && !newest.is_spoiled
                     && newest.stage == Stage::Open
                     && newest.results.len() == 2
-                    && are_others_good
-                    && runs.iter().all(|(_, run)| run.results.get("publish") != Some(&JobResult::Failed))
+                    && runs[1..].iter().all(|(_, run)| run.start.commit != newest.start.commit)
+                    && (runs.iter().take_while(|(_, run)| !is_push(run) || !run.has_passed_every_job()))
+                        .all(|(_, run)| run.results.get("publish") != Some(&JobResult::Failed))
                     && self.is_good(newest.start.commit.unwrap(), |work| *work == newest.start.work)
                 {
                     self.report(

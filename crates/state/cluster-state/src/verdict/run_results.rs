@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    Condition, Event, EventKind, Job, JobForm, JobId, JobResult, Outcome, Repo, RepoId, Run, RunId,
-    RunResult, StatusResult,
+    Condition, Event, EventKind, Job, JobForm, JobId, JobResult, NewDefault, Outcome, Repo, RepoId, Run,
+    RunId, RunResult, StatusResult,
 };
 
 use super::names::{hash_name, hash_text, status_name};
@@ -93,7 +93,10 @@ impl ClusterState {
             has_conflict: run.event.has_conflict(),
             has_error: run.error.is_some(),
             outcome: run.outcome,
-            is_failing: self.failing_runs.contains(&id),
+            is_failing: self.failing_runs.contains(&id)
+                || run.outcome.is_none()
+                    && self.run_has(id, NewDefault::EarlyFailure)
+                    && self.is_excused_on_ref(id),
             is_declined: run.event.is_among_many_tags()
                 && run.outcome == Some(Outcome::Cancelled)
                 && run.rerun_of.is_none()

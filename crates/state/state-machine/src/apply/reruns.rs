@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cluster_state::{RerunAction, RerunScope};
 use domain::{
-    Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, QueueHints, Refusal, Reply, RerunOptions,
-    Right, Rollback, RunId, SinceFormat, SpecBytes, Subject, invalid, limits,
+    Capability, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, QueueHints, Refusal, Reply,
+    RerunOptions, Right, Rollback, RunId, SinceFormat, SpecBytes, Subject, invalid, limits,
 };
 use serde::{Deserialize, Serialize};
 
@@ -202,7 +202,8 @@ impl ApplyContext<'_> {
                 form: if undecided.is_some() { JobForm::Undecided } else { job.form },
                 condition: job.condition,
                 survives_cancel: job.survives_cancel,
-                may_fail: job.may_fail,
+                // A job that cannot be decided has failed, whatever it said when it was last decided.
+                may_fail: job.may_fail && !(undecided.is_some() && self.has(Capability::SeparateDeployments)),
                 concurrency: job.concurrency.as_deref().cloned(),
                 labels: job.labels.clone(),
                 resources: job.resources,
