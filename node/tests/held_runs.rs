@@ -78,3 +78,21 @@ async fn pull_request_target_waits_only_in_a_public_repository() {
     }
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_of_a_held_run_waits_unless_that_was_approved() {
+    let team = Team::start(&format!("name: CI\non: push\n{JOBS}"), |_| {}).await;
+    let follower = format!("on: {{ workflow_run: {{ workflows: [CI], types: [completed] }} }}\n{JOBS}");
+    team.git.commit(".github/workflows/follow.yml", &follower).unwrap();
+
+    for (verb, number, waits) in [("cancel", 2, true), ("approve", 4, false)] {
+        let held = push(&team, json!({ "login": "Copilot" })).await;
+        team.set(&format!("run {verb} {}", held["id"].as_str().unwrap())).await;
+        assert_eq!(
+            team.node.run_until(|run| run["number"] == number).await["needs_approval"],
+            waits,
+            "{verb}"
+        );
+    }
+    team.node.stop().await;
+}

@@ -180,6 +180,7 @@ async fn check_after_a_deployment_keeps_main_red_until_it_passes() {
     let smoke = "  smoke: { needs: ship, runs-on: linux, steps: [uses: actions/checkout@v4, run: '! grep -q smoke NOTE'] }";
     let team = start(&format!("{SHIP}{smoke}")).await;
     decide(&team, &push(&team, "smoke").await, "approve").await;
+    team.node.finished(&push(&team, "broken").await).await;
 
     let mended = push(&team, "mended").await;
     until_held(&team, &mended).await;
@@ -249,5 +250,82 @@ async fn job_says_if_nobody_can_approve_it() {
     let state = team.node.store().state();
     let (_, run) = state.runs.iter().next().unwrap();
     assert!(state.verdict(run.repo.unwrap(), &run.event.commit).result.passes());
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_repeats_all_deployments_of_its_run_and_no_build() {
+    let more = "  web: { needs: build, runs-on: linux, environment: production, steps: [run: 'true'] }
+  smoke: { needs: ship, runs-on: linux, environment: production, steps: [run: 'true'] }";
+    let workflow =
+        format!("{}{more}", SHIP.replace("    outputs:", "    environment: production\n    outputs:"));
+    let team = Team::start(&workflow, |_| {}).await;
+    for note in ["one", "two"] {
+        team.node.finished(&push(&team, note).await).await;
+    }
+
+    let planned = team.cli("environment rollback team/demo production --dry-run --json").await.json();
+    assert_eq!(planned["starts"], json!(["ship", "web", "smoke"]));
+    let run = start_run(&team, "environment rollback team/demo production").await;
+    team.ended(&run).await.says(1, "shipped one of build 1");
+    assert_has(&team.cli(&format!("run rerun {run}/build")).await.stderr, &["a rollback"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_is_refused_without_the_artifact_of_another_run() {
+    let team = Team::start(&SHIP[..SHIP.find("  ship:").unwrap()], |_| {}).await;
+    let follower = "on: { workflow_run: { workflows: [Ship], types: [completed] } }
+permissions: { actions: read }
+jobs:
+  promote:
+    runs-on: linux
+    environment: production
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { run-id: '${{ github.event.workflow_run.id }}', github-token: '${{ github.token }}' }";
+    team.git.commit(".github/workflows/promote.yml", follower).unwrap();
+    let built = push(&team, "one").await;
+    team.node.run_until(|run| run["number"] == 2 && run["outcome"] == "succeeded").await;
+
+    team.set(&format!("artifact remove {built} dist")).await;
+    let refused = team.cli("environment rollback team/demo production --to 2").await;
+    assert_has(&refused.stderr, &["without its artifact \"dist\""]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_deployment_goes_back_to_the_current_one_and_its_rerun_mends_nothing() {
+    let team = start(&SHIP.replace("dist/app)'", "dist/app); ! grep -qs failing app dist/app'")).await;
+    decide(&team, &push(&team, "older").await, "approve").await;
+    let good = push(&team, "good").await;
+    decide(&team, &good, "approve").await;
+    let failing = push(&team, "failing").await;
+    decide(&team, &failing, "approve").await;
+
+    until_held(&team, &start_run(&team, &format!("run rerun {failing} --failed")).await).await;
+    assert_has(
+        &team.set("workflow list team/demo").await,
+        &["on the default branch: .github/workflows/ci.yml failed"],
+    );
+
+    let stale = start_run(&team, "environment rollback team/demo production").await;
+    assert_eq!(until_held(&team, &stale).await["rollback"]["to"], format!("{good}.1"));
+    decide(&team, &push(&team, "fix").await, "approve").await;
+    assert_eq!(warnings(&team, &stale).await, ["goes_back"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rerun_does_not_hide_a_failed_check_after_its_deployment() {
+    let team =
+        start(&format!("{SHIP}  smoke: {{ needs: ship, runs-on: linux, steps: [run: exit 1] }}")).await;
+    let first = push(&team, "one").await;
+    decide(&team, &first, "approve").await;
+    assert_has(&team.set("environment show team/demo production").await, &["a later check failed"]);
+
+    let again = start_run(&team, &format!("run rerun {first}")).await;
+    until_held(&team, &again).await;
+    assert_eq!(warnings(&team, &again).await, ["checks_failed"]);
     team.node.stop().await;
 }

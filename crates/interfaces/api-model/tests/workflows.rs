@@ -5,6 +5,7 @@ use api_model::dto::WorkflowView;
 #[test]
 fn disabling_warns_of_enabled_workflows_with_the_same_name() {
     let workflow = |path: &str, name: &str, disabled| WorkflowView {
+        result: None,
         path: path.to_owned(),
         name: name.to_owned(),
         events: Vec::new(),

@@ -249,6 +249,7 @@ pub(crate) fn workflow_view(
         ScheduleView { next_at: view.next_at.filter(|_| !disabled), ..view }
     };
     WorkflowView {
+        result: None,
         path: workflow.path.clone(),
         name: workflow.name.clone(),
         events: workflow.events.clone(),

@@ -172,6 +172,9 @@ pub(crate) fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, 
     fields.extend(reason.map(|reason| ("rollback", reason)));
     fields.extend(preview.starts.iter().map(|job| ("starts", job.clone())));
     fields.extend(preview.warnings.iter().map(|warning| ("warning", warning.message.clone())));
+    fields.extend(
+        preview.warnings.is_empty().then(|| ("answer", "looks safe: the checks have passed".to_owned())),
+    );
     fields
 }
 

@@ -15,7 +15,7 @@ pub struct Args {
     repo: Option<RepoName>,
     /// Name of the environment.
     name: String,
-    /// Number or commit of the run to go back to; by default, the one that was deployed before.
+    /// Number, id or commit of the run to go back to; by default, the one that was deployed before.
     #[arg(long, value_name = "RUN")]
     to: Option<String>,
     /// Why you roll back; everybody who sees the run can read it.
@@ -24,7 +24,7 @@ pub struct Args {
     /// Only show what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation; only a terminal is asked.
     #[arg(long, short)]
     yes: bool,
 }
@@ -64,8 +64,8 @@ async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<Deploym
         |one: &DeploymentView| match args.to.as_deref().map(|to| to.rsplit('#').next().unwrap_or(to)) {
             None => one.is_previous,
             Some(to) => {
-                let is_commit = to.len() >= 7 && one.commit.starts_with(to);
-                one.status == "succeeded" && (one.run_number.to_string() == to || is_commit)
+                let is_named = to.len() >= 7 && (one.commit.starts_with(to) || one.job.starts_with(to));
+                one.status == "succeeded" && (one.run_number.to_string() == to || is_named)
             }
         };
 
@@ -78,6 +78,13 @@ async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<Deploym
             environment: Some(args.name.clone()),
         };
         let page = client.get(&request).await?;
+        if page.items.is_empty() && request.cursor.is_none() {
+            let detail = format!(
+                "no job of {repo} has deployed to {}; see `troupe environment list {repo}`",
+                args.name
+            );
+            return Err(Problem::new(Code::NotFound, detail).into());
+        }
         if let Some(found) = page.items.into_iter().find(is_wanted) {
             return Ok(found);
         }

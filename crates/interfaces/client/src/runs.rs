@@ -80,7 +80,7 @@ pub enum Command {
         #[command(flatten)]
         run: NamedRun,
     },
-    /// Approve a run from a fork, at the end of a long chain, of one of many tags, or from before a restore, so that it can start.
+    /// Approve a run that waits as a whole, such as one from a fork or a listed sender, so that it can start.
     Approve {
         #[arg(help = RUN_HELP)]
         run: RunName,

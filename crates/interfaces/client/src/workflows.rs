@@ -198,6 +198,13 @@ fn print_workflows(items: &[WorkflowView]) -> Result<(), Failure> {
             workflow.inputs.iter().map(input_row),
         )?;
     }
+    let results = items.iter().filter(|workflow| !workflow.disabled).filter_map(|workflow| {
+        Some(format!("{} {}", workflow.path, workflow.result.as_ref()?.replace('_', " ")))
+    });
+    let results = Vec::from_iter(results).join(", ");
+    if !results.is_empty() {
+        output::notice(&table::sanitize(&format!("on the default branch: {results}")));
+    }
     for workflow in items.iter().filter(|workflow| workflow.disabled) {
         output::notice(&table::sanitize(&format!("{} is disabled, and starts no runs", workflow.path)));
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Capability, Job, JobForm, JobId, JobState, Outcome, Run, RunId};
+use domain::{Capability, Job, JobId, JobState, Outcome, Run, RunId};
 
-use crate::ClusterState;
+use crate::{ClusterState, HoldReason};
 
 impl ClusterState {
     /// Returns whether a run counts as passed on its ref, although its deployments wait or were rejected.
@@ -14,20 +14,22 @@ impl ClusterState {
         if !self.separates_deployments() || !matches!(run.outcome, None | Some(Outcome::Failed)) {
             return false;
         }
-        let is_stopped = |id: JobId, job: &Job| job.state == JobState::Held || self.is_rejected_job(id);
-        let stopped = self.jobs_of(id).filter(|(id, job)| job.environment.is_some() && is_stopped(*id, job));
+        let stopped =
+            self.jobs_of(id).filter(|(id, job)| job.environment.is_some() && self.is_stopped(*id, job));
         let stopped = BTreeSet::from_iter(stopped.map(|(id, _)| id.index));
         if stopped.is_empty() {
             return false;
         }
 
         let behind = self.jobs_behind(id, &stopped);
-        let others =
-            self.jobs_of(id).filter(|(id, _)| !stopped.contains(&id.index) && !self.has_members(*id));
+        let others = self.leaf_jobs(id).filter(|(id, _)| !stopped.contains(&id.index));
         let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|(id, _)| behind.contains(&id.index));
+        // The rerun of a failed deployment passes no check, and so mends nothing.
+        let is_news =
+            |(id, job): &(JobId, &Job)| job.result() == Some(Outcome::Succeeded) && !self.reused.contains(id);
         let has_passed =
             earlier.iter().all(|(id, job)| job.outcome().is_some() && !self.went_wrong(*id, job))
-                && earlier.iter().any(|(_, job)| job.result() == Some(Outcome::Succeeded))
+                && earlier.iter().any(is_news)
                 && !later.iter().any(|(id, job)| self.went_wrong(*id, job));
 
         // A check that waits for the deployment has not passed. The others can only mend a failure of their own.
@@ -47,13 +49,17 @@ impl ClusterState {
             && failures.all(|(id, _)| self.is_rejected_job(id))
     }
 
-    pub(crate) fn has_failed_after_deployment(&self, run: RunId) -> bool {
+    /// Returns whether a job without an environment has failed behind one that has one.
+    #[must_use]
+    pub fn has_failed_after_deployment(&self, run: RunId) -> bool {
         let deployments = self.jobs_of(run).filter(|(_, job)| job.environment.is_some());
         let behind = self.jobs_behind(run, &deployments.map(|(id, _)| id.index).collect());
-        let is_later_check = |(id, job): (JobId, &Job)| {
-            behind.contains(&id.index) && job.environment.is_none() && !self.has_members(id)
-        };
-        self.separates_deployments() && self.lasting_failures(run).any(is_later_check)
+        let is_later_check =
+            |(id, job): (JobId, &Job)| behind.contains(&id.index) && job.environment.is_none();
+        let mut failed = self
+            .leaf_jobs(run)
+            .filter(|(id, job)| job.outcome() != Some(Outcome::Cancelled) && self.went_wrong(*id, job));
+        self.separates_deployments() && failed.any(is_later_check)
     }
 
     /// Returns when the last of a run's jobs has ended that waited for no reviewer. None if no job has waited for one.
@@ -67,10 +73,15 @@ impl ClusterState {
         }
 
         let behind = self.jobs_behind(run, &reviewed);
-        let is_earlier =
-            |id: JobId| !reviewed.contains(&id.index) && !behind.contains(&id.index) && !self.has_members(id);
-        let ends = self.jobs_of(run).filter(|(id, _)| is_earlier(*id)).map(|(_, job)| job.finished_at);
+        let is_earlier = |id: JobId| !reviewed.contains(&id.index) && !behind.contains(&id.index);
+        let ends = self.leaf_jobs(run).filter(|(id, _)| is_earlier(*id)).map(|(_, job)| job.finished_at);
         ends.chain(self.runs.get(&run).map(|run| run.created_at)).max()
+    }
+
+    /// A job that waits for its concurrency group or its next try runs soon, and may be a test.
+    fn is_stopped(&self, id: JobId, job: &Job) -> bool {
+        let waits = || matches!(self.hold_reason(id), Some(HoldReason::Review | HoldReason::WaitTimer));
+        job.state == JobState::Held && waits() || self.is_rejected_job(id)
     }
 
     fn separates_deployments(&self) -> bool {
@@ -82,9 +93,10 @@ impl ClusterState {
             || job.outcome().is_some_and(Outcome::is_failure) && !self.is_failure_allowed(id)
     }
 
-    fn has_members(&self, id: JobId) -> bool {
-        self.jobs.get(&id).is_some_and(|job| matches!(job.form, JobForm::Group { .. }))
-            && self.members(id.run, id.index).next().is_some()
+    /// Returns the jobs of a run, without the groups that have members.
+    fn leaf_jobs(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
+        let groups = BTreeSet::from_iter(self.jobs_of(run).filter_map(|(_, job)| job.group));
+        self.jobs_of(run).filter(move |(id, _)| !groups.contains(&id.index))
     }
 
     /// Returns the jobs that cannot start before one of `first` has ended.

@@ -38,15 +38,14 @@ impl ClusterState {
             return Ok(self.plan_rollback(job, "")?.jobs);
         }
         let (run, scope) = self.on_newest_run(run, scope)?;
-        self.jobs_run_again(run, scope)
+        Ok(self.jobs_run_again(run, &self.plan_rerun(run, scope)?))
     }
 
-    pub(crate) fn jobs_run_again(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
-        let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
-        let again = all.filter(|((_, job), action)| {
-            *action != RerunAction::Reused && !matches!(job.form, JobForm::Group { .. })
+    pub(crate) fn jobs_run_again(&self, run: RunId, actions: &[RerunAction]) -> Vec<JobId> {
+        let again = self.jobs_of(run).zip(actions).filter(|((_, job), action)| {
+            **action != RerunAction::Reused && !matches!(job.form, JobForm::Group { .. })
         });
-        Ok(again.map(|((id, _), _)| id).collect())
+        again.map(|((id, _), _)| id).collect()
     }
 
     /// Returns what the rerun does with each job, in the order of the jobs' indices.
@@ -54,10 +53,24 @@ impl ClusterState {
         if self.check_rerunnable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             return Err(wrong_state(format!("run {run}"), "of a removed repository", "a partial rerun"));
         }
-        let mut fresh = match scope {
+        let chosen = match scope {
             RerunScope::Failed => self.failed_jobs(run)?,
             RerunScope::Job(index) => BTreeSet::from([self.check_startable(JobId { run, index })?]),
         };
+        let actions = self.rerun_actions(run, chosen);
+
+        let renews_input = |((id, _), action): ((JobId, &Job), &RerunAction)| {
+            *action == RerunAction::Fresh && self.reused.contains(&id)
+        };
+        if self.rollback_of(run).is_some() && self.jobs_of(run).zip(&actions).any(renews_input) {
+            let wanted = "running a job that it has reused; rerun that job in its own run";
+            return Err(wrong_state(format!("run {run}"), "a rollback", wanted));
+        }
+        Ok(actions)
+    }
+
+    /// Like [`Self::plan_rerun`], for these jobs and all that depend on them.
+    pub(crate) fn rerun_actions(&self, run: RunId, mut fresh: BTreeSet<u16>) -> Vec<RerunAction> {
         let jobs: Vec<_> = self.jobs_of(run).collect();
         let mut changing = BTreeSet::new();
         loop {
@@ -84,7 +97,7 @@ impl ClusterState {
             (false, true) => RerunAction::Reopened,
             (false, false) => RerunAction::Reused,
         };
-        Ok(jobs.iter().map(|(id, _)| action(*id)).collect())
+        jobs.iter().map(|(id, _)| action(*id)).collect()
     }
 
     /// Returns the jobs that neither succeeded nor were skipped. Includes a group only if none of its members

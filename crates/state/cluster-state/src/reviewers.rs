@@ -2,10 +2,12 @@
 
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person, PersonId,
-    Principal, RefStep, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
+    ApprovalCause, Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault,
+    Person, PersonId, Principal, RefStep, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
+    wrong_state,
 };
 
+use crate::options::HELD_SENDERS;
 use crate::{ClusterState, principals_of};
 
 /// Whoever reviews a job: a person, or a service token.
@@ -27,6 +29,27 @@ impl ClusterState {
     /// approver must also be none of the job's authors.
     pub fn check_reviewer(&self, id: JobId, by: TokenId, approve: bool) -> Result<(), Refusal> {
         self.check_review(id, Reviewer { token: Some(by), person: self.person_of_token(by) }, approve)
+    }
+
+    /// Fails if a listed sender tries to start a run that such a sender has caused, by an approval or a rerun.
+    pub fn check_may_release(&self, id: RunId, by: Option<TokenId>) -> Result<(), Refusal> {
+        let is_held = self
+            .runs
+            .get(&id)
+            .is_some_and(|run| run.event.approval_cause(false) == Some(ApprovalCause::HeldSender));
+        let repo = self.repo_of(id).and_then(|repo| self.repos.get(&repo)).filter(|_| is_held);
+        let Some((repo, (_, person))) = repo.zip(by.and_then(|token| self.person_of_token(token))) else {
+            return Ok(());
+        };
+
+        if HELD_SENDERS.get(repo).iter().any(|sender| sender.eq_ignore_ascii_case(&person.profile.name)) {
+            return Err(wrong_state(
+                format!("run {id}"),
+                "of a sender whose runs need approval",
+                "starting it yourself",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns whether a job's environment lists reviewers, and none of them may approve the job.

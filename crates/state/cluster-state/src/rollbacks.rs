@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, Job, JobId, LostArtifact, Material, MaterialKind, Outcome, Refusal, Rollback, RunId,
-    not_found, wrong_state,
+    Capability, Job, JobId, LostArtifact, Material, MaterialKind, Materials, Outcome, Refusal, Rollback,
+    RunId, not_found, wrong_state,
 };
 
-use crate::{ClusterState, JobView, RerunScope};
+use crate::{ClusterState, JobView, RerunAction, RerunScope};
 
 #[derive(Debug)]
 pub struct RollbackPlan {
-    /// The job or group that runs again, with all that needs it.
-    pub job: JobId,
+    /// What becomes of each job of the deployment's run.
+    pub actions: Vec<RerunAction>,
     /// The jobs that run, subject to their conditions. Has no groups.
     pub jobs: Vec<JobId>,
     pub rollback: Rollback,
@@ -25,9 +25,20 @@ impl JobView {
         self.rollback_of(run).map_or(Ok(()), |rollback| rollback.check_download(artifact))
     }
 
-    /// Fails if the run is a rollback, and has lost one of its artifacts while it waited.
-    pub fn check_rollback_artifacts(&self, run: RunId) -> Result<(), LostArtifact> {
-        self.rollback_of(run).map_or(Ok(()), |rollback| rollback.check_present(&self.artifact_materials(run)))
+    /// Fails if the run is a rollback, and one of its artifacts is gone from the run itself or from `source`.
+    pub fn check_rollback_artifacts(&self, run: RunId, source: RunId) -> Result<(), LostArtifact> {
+        let Some(rollback) = self.rollback_of(run) else { return Ok(()) };
+        LostArtifact::find(&rollback.own_artifacts, &self.artifact_materials(run))?;
+        self.check_foreign_artifacts(rollback, source)
+    }
+
+    fn check_foreign_artifacts(&self, rollback: &Rollback, source: RunId) -> Result<(), LostArtifact> {
+        let first = |run: RunId| self.first_runs().get(&run).map_or(run, |first| first.id);
+        let is_of_source = |one: &&Material| uploader(one).is_some_and(|by| first(by.run) == first(source));
+        LostArtifact::find(
+            rollback.foreign_artifacts.iter().filter(is_of_source),
+            &self.artifact_materials(source),
+        )
     }
 
     fn artifact_materials(&self, run: RunId) -> Vec<Material> {
@@ -37,20 +48,29 @@ impl JobView {
 }
 
 impl ClusterState {
-    /// Plans the rollback to a deployment. A matrix that deploys to one environment counts as one deployment.
+    /// Plans the rollback to a deployment. All jobs of its run that deploy to its environment go back together.
     pub fn plan_rollback(&self, id: JobId, reason: &str) -> Result<RollbackPlan, Refusal> {
-        let id = self.reused.get(&id).copied().filter(|first| self.jobs.contains(first)).unwrap_or(id);
         let job = self.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         let refuse = |state: &str| wrong_state(format!("job {id}"), state, "a rollback to it");
         let environment = self.single_environment(id).ok_or_else(|| refuse("not for one environment"))?;
         if job.outcome() != Some(Outcome::Succeeded) {
             return Err(refuse("no deployment that has succeeded"));
         }
+        self.check_rerunnable(id.run)?;
 
-        let group = job.group.map(|index| JobId { index, ..id });
-        let whole = group.filter(|group| self.single_environment(*group).is_some()).unwrap_or(id);
-        let again = self.jobs_run_again(id.run, RerunScope::Job(whole.index))?;
+        let shipping = self.shipping_jobs(id.run, environment);
+        if shipping.is_empty() {
+            return Err(refuse("only using its environment, without deploying to it"));
+        }
+        let actions = self.rerun_actions(id.run, shipping);
+        let again = self.jobs_run_again(id.run, &actions);
         let jobs = self.without_other_environments(&again, environment);
+        let is_unknown = |id: &JobId| self.materials_of_job(*id).is_some_and(|all| all.is_incomplete);
+        if jobs.iter().any(is_unknown) {
+            return Err(refuse(
+                "without a full record of the files that it has used (`troupe run rerun` does not check them)",
+            ));
+        }
 
         let (own_artifacts, foreign_artifacts) = self.downloads_of(&jobs, &again);
         let rollback = Rollback {
@@ -60,15 +80,52 @@ impl ClusterState {
             own_artifacts,
             foreign_artifacts,
         };
-
-        let mut kept = self.artifact_materials(id.run);
-        kept.retain(|one| one.resolved.parse().is_ok_and(|by| !again.contains(&by)));
-        if let Err(lost) = rollback.check_present(&kept) {
-            let state =
-                format!("without its artifact {:?}, which has expired or was deleted or replaced", lost.0);
-            return Err(refuse(&state));
+        if let Err(LostArtifact(name)) = self.check_kept(&rollback, id.run, &again) {
+            return Err(refuse(&format!(
+                "without its artifact {name:?}, which has expired or was deleted or replaced"
+            )));
         }
-        Ok(RollbackPlan { job: whole, jobs, rollback })
+        Ok(RollbackPlan { actions, jobs, rollback })
+    }
+
+    /// Returns the jobs that a run has deployed with. A build may have the environment only for its secrets, and must
+    /// not make new files.
+    fn shipping_jobs(&self, run: RunId, environment: &str) -> BTreeSet<u16> {
+        let own = Vec::from_iter(self.jobs_of(run).filter(|(id, job)| {
+            job.environment.is_some()
+                && !is_for_other(job, environment)
+                && job.outcome() != Some(Outcome::Skipped)
+                && !self.skips_deployment(*id)
+        }));
+        let downloads =
+            own.iter().flat_map(|(id, _)| self.downloaded_artifacts(*id).map(move |one| (*id, one)));
+        let uploaders = downloads.filter_map(|(id, one)| uploader(one).filter(|by| by.index != id.index));
+        let is_of_run = |by: &JobId| self.first_run_id(by.run) == self.first_run_id(run);
+        let uploaders = BTreeSet::from_iter(uploaders.filter(is_of_run).map(|by| by.index));
+
+        // Only its name tells a build with an output, such as an image's digest, from a deployment with one.
+        let needed = BTreeSet::from_iter(own.iter().flat_map(|(_, job)| job.needs.iter()));
+        let is_build = |id: JobId, job: &Job| {
+            let is_needed = self.job_and_enclosing_groups(id).any(|one| needed.contains(&one.index));
+            uploaders.contains(&id.index) || is_needed && job.key.to_lowercase().contains("build")
+        };
+        own.iter().filter(|(id, job)| !is_build(*id, job)).map(|(id, _)| id.index).collect()
+    }
+
+    /// A run that is archived is checked only when a job downloads from it.
+    fn check_kept(&self, rollback: &Rollback, run: RunId, again: &[JobId]) -> Result<(), LostArtifact> {
+        let mut kept = self.artifact_materials(run);
+        kept.retain(|one| uploader(one).is_some_and(|by| !again.contains(&by)));
+        LostArtifact::find(&rollback.own_artifacts, &kept)?;
+
+        let sources =
+            BTreeSet::from_iter(rollback.foreign_artifacts.iter().filter_map(uploader).map(|by| by.run));
+        let mut present = sources.into_iter().filter(|source| self.runs.contains(source));
+        present.try_for_each(|source| self.check_foreign_artifacts(rollback, source))
+    }
+
+    fn materials_of_job(&self, id: JobId) -> Option<&Materials> {
+        self.materials(self.jobs.get(&id)?.attempt_id(id))
     }
 
     /// Returns the job if its rerun must be a rollback: it has deployed, and what it needs was built again since.
@@ -122,7 +179,7 @@ impl ClusterState {
         let mut foreign = BTreeSet::new();
         for &id in jobs {
             for one in self.downloaded_artifacts(id) {
-                let Ok(by) = one.resolved.parse::<JobId>() else { continue };
+                let Some(by) = uploader(one) else { continue };
                 if self.first_run_id(by.run) != self.first_run_id(id.run) {
                     foreign.insert(one.clone());
                 } else if !again.contains(&JobId { index: by.index, ..id }) {
@@ -135,8 +192,7 @@ impl ClusterState {
 
     /// Returns the artifacts that a job's last attempt has downloaded.
     pub fn downloaded_artifacts(&self, id: JobId) -> impl Iterator<Item = &Material> {
-        let materials = self.jobs.get(&id).and_then(|job| self.materials(job.attempt_id(id)));
-        materials.into_iter().flat_map(|all| all.of_kind(MaterialKind::Artifact))
+        self.materials_of_job(id).into_iter().flat_map(|all| all.of_kind(MaterialKind::Artifact))
     }
 
     /// Returns whether a job of a rollback comes after one that was left out for its environment.
@@ -154,4 +210,8 @@ impl ClusterState {
 
 fn is_for_other(job: &Job, environment: &str) -> bool {
     job.environment.as_deref().is_some_and(|own| own.to_lowercase() != environment.to_lowercase())
+}
+
+fn uploader(artifact: &Material) -> Option<JobId> {
+    artifact.resolved.parse().ok()
 }

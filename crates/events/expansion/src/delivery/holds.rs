@@ -2,7 +2,7 @@
 
 use cluster_state::ClusterState;
 use cluster_state::options::{APPROVE_PUBLIC_TARGETS, HELD_SENDERS, in_edition};
-use domain::{ApprovalCause, Edition, Event, EventKind, Repo, RepoId};
+use domain::{ApprovalCause, Edition, Event, EventKind, Repo, RepoId, Run};
 use workflow::contexts;
 
 /// `event` must have its other verified facts.
@@ -43,9 +43,15 @@ pub(super) fn missing_hold_warning(
 }
 
 fn has_held_sender(state: &ClusterState, id: RepoId, repo: &Repo, event: &Event) -> bool {
-    // A follower has the sender of its cause, which somebody has approved. Its own code is the default branch's.
-    if event.kind == EventKind::WorkflowRun || event.is_trial() {
+    if event.is_trial() {
         return false;
+    }
+    // A follower has the sender of its cause, and starts even if that is still held, or was cancelled.
+    if let Some(cause) = event.cause {
+        let is_held = |run: &Run| {
+            run.rerun_of.is_none() && run.event.approval_cause(false) == Some(ApprovalCause::HeldSender)
+        };
+        return state.runs.get(&cause).is_some_and(is_held) && !state.approved.contains(&cause);
     }
 
     // Whoever labels or reopens a pull request has not approved its commits.

@@ -45,6 +45,9 @@ pub struct DeploymentView {
     /// True for the deployment to which the environment's next rollback would go.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_previous: bool,
+    /// True if a job of its run has failed after a deployment, such as a smoke test.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_check: bool,
     /// Set if this deployment is a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackView>,

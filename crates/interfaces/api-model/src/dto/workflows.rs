@@ -25,6 +25,9 @@ pub struct WorkflowView {
     /// True if the workflow is switched off, and starts no runs.
     #[serde(default)]
     pub disabled: bool,
+    /// How it stands on the default branch: `passed`, `passed_in_part`, `failed` or `invalid`; missing without a result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<String>,
 }
 
 impl WorkflowView {

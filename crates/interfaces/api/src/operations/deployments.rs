@@ -36,7 +36,12 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
         queries.job(id).zip(queries.run(id.run)).ok_or_else(|| Problem::not_found("job", &id))?;
     let Some((repo, name)) = run.repo.zip(job.environment.as_deref()) else {
         queries.refuse_group(id)?;
-        return Err(Problem::new(Code::Conflict, format!("job {id} has no environment")));
+        let why = if job.form == domain::JobForm::Undecided {
+            ", or none yet: it depends on the jobs that it needs"
+        } else {
+            ""
+        };
+        return Err(Problem::new(Code::Conflict, format!("job {id} has no environment{why}")));
     };
     let runs = call.runs();
     let state = runs.environment_state(repo, name).await?.unwrap_or_default();
@@ -50,10 +55,11 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
 
     let mut all = warnings::about_checks(&of_commit, id, &verdict);
     let of_changes = changes.as_ref().and_then(|changes| warnings::about_changes(name, changes));
-    // Going back is what a rollback is for.
-    all.extend(
-        of_changes.filter(|warning| rollback.is_none() || !matches!(warning, Warning::GoesBack { .. })),
-    );
+    // Going back is what a rollback is for, unless something else was deployed while it waited.
+    let is_overtaken =
+        plan.is_none() && state.current.as_ref().is_some_and(|one| one.finished_at > Some(run.created_at.0));
+    let is_meant = rollback.is_some() && !is_overtaken;
+    all.extend(of_changes.filter(|warning| !is_meant || !matches!(warning, Warning::GoesBack { .. })));
     all.extend(warnings::about_others(&queries, id, run, &state));
     all.extend(queries.lacks_approver(id, plan.is_some()).then_some(Warning::NoApprover));
     if plan.is_none() && job.outcome().is_some() {

@@ -49,7 +49,8 @@ async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowV
     let triggers = queries.triggers(repo).cloned().unwrap_or_default();
     let view = |one: &domain::WorkflowSummary| {
         let is_disabled = queries.is_workflow_disabled(repo, &one.path);
-        conversions::workflow_view(one, &triggers.schedules, is_disabled, now())
+        let result = queries.result_on_ref(repo, &one.path, &triggers.git_ref).map(str::to_owned);
+        WorkflowView { result, ..conversions::workflow_view(one, &triggers.schedules, is_disabled, now()) }
     };
     Ok(Page::complete(triggers.workflows.iter().map(view).collect()))
 }

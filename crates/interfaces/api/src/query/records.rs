@@ -32,6 +32,20 @@ impl Queries {
         self.state.kept_release().is_some()
     }
 
+    pub(crate) fn result_on_ref(
+        &self,
+        repo: domain::RepoId,
+        path: &str,
+        git_ref: &str,
+    ) -> Option<&'static str> {
+        Some(match self.state.ref_verdict(repo, path, git_ref)?.result {
+            domain::RefResult::Passed => "passed",
+            domain::RefResult::PassedInPart => "passed_in_part",
+            domain::RefResult::Failed => "failed",
+            domain::RefResult::Invalid => "invalid",
+        })
+    }
+
     /// Only for callers who may see all repositories.
     pub(crate) fn editions_view(&self) -> crate::dto::EditionsView {
         crate::dto::EditionsView::from_state(&self.state)

@@ -60,7 +60,12 @@ pub async fn fetch(
 /// Takes runs newest first. A latest attempt stays in `reruns` until its first attempt comes.
 fn fold(runs: Vec<RunView>, reruns: &mut Vec<RunView>) -> Vec<RunView> {
     let mut folded = Vec::new();
-    for run in runs.into_iter().filter(|run| !run.trial && run.rollback.is_none()) {
+    for run in runs.into_iter().filter(|run| !run.trial) {
+        // A rollback is no attempt of the run that it repeats.
+        if run.rollback.is_some() {
+            folded.push(run);
+            continue;
+        }
         let latest = reruns.iter().position(|rerun| rerun.github_run_id == run.github_run_id);
         let is_rerun = run.rerun_of.is_some() && run.github_run_id.is_some();
         match (latest, is_rerun) {

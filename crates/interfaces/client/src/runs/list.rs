@@ -211,7 +211,12 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
 }
 
 fn event_or_trial(run: &RunView) -> String {
-    if run.trial { "trial" } else { &run.event }.to_owned()
+    match run {
+        RunView { trial: true, .. } => "trial",
+        RunView { rollback: Some(_), .. } => "rollback",
+        _ => &run.event,
+    }
+    .to_owned()
 }
 
 /// Formats a run for piped output. Scripts select these columns by position, so do not change their order.

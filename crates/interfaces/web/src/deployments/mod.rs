@@ -77,6 +77,7 @@ fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
             @if let Some(comment) = &one.comment { ": “" (comment) "”" }
             @if let Some(at) = one.finished_at { " · " (repo.visit.time(at)) }
         }
+        @if one.has_failed_check { div.error { "A check after this deployment has failed." } }
         // A rejection is shown as the job's reason.
         @if let Some(fate) = one.fate.as_ref().filter(|fate| fate.code != "rejected") {
             div.muted { b { (crate::html::text::capitalized(&fate.code.replace('_', " "))) } ": " (fate.message) }

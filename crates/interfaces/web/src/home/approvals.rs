@@ -37,6 +37,7 @@ async fn warnings(visit: &Visit, queries: &RunQueries, id: JobId) -> Result<Mark
     let checks = warnings_about_checks(&runs, id, run).await?;
     let current = runs.current_deployments(repo, &[environment]).await?.pop();
     let mut later = current.filter(|one| queries.is_deploying_job(id) && one.commit != run.event.commit);
+    later = later.filter(|one| run.rollback.is_none() || one.finished_at > Some(run.created_at.0));
     if let Some(deployed) = later.as_ref().and_then(|one| one.job.parse::<JobId>().ok()) {
         // Either may be a rollback, which is a new attempt of an old run.
         let first = runs.find_available(&[deployed.run]).await.first_run_id(deployed.run);

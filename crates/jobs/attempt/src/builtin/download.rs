@@ -45,12 +45,13 @@ pub(super) async fn run(
     let merge_multiple = parse_bool("merge-multiple", inputs.get("merge-multiple"))?;
     let destination = files.resolve_folder(ctx, inputs.get("path")).await?;
 
-    let available = match resolve_other_run(ctx, &inputs).await? {
+    let other_run = resolve_other_run(ctx, &inputs).await?;
+    let available = match other_run {
         Some(other_run) => catalog::run_artifacts(&ctx.node.replica.view(), other_run, std::iter::empty()),
         None => list_own_run(ctx),
     };
     let selected = select_artifacts(&available, &inputs)?;
-    check_rollback(ctx, &selected)?;
+    check_rollback(ctx, other_run.unwrap_or(ctx.attempt.job.run), &selected)?;
     for id in requested_ids(&inputs) {
         if selected.iter().all(|artifact| artifact.id() != id) {
             ctx.output.warn(&format!("artifact-ids: this run has no artifact {id:?}")).await;
@@ -85,12 +86,16 @@ pub(super) async fn run(
 }
 
 /// Fails if the job is part of a rollback, and would get other files than its deployment had.
-fn check_rollback(ctx: &StepContext, selected: &[&ListedArtifact]) -> Result<(), LostArtifact> {
+fn check_rollback(
+    ctx: &StepContext,
+    source: RunId,
+    selected: &[&ListedArtifact],
+) -> Result<(), LostArtifact> {
     let state = ctx.node.replica.view();
     selected
         .iter()
         .try_for_each(|artifact| state.check_download(ctx.attempt.job.run, &material_of(artifact)))?;
-    state.check_rollback_artifacts(ctx.attempt.job.run)
+    state.check_rollback_artifacts(ctx.attempt.job.run, source)
 }
 
 fn material_of(artifact: &ListedArtifact) -> Material {

@@ -229,8 +229,10 @@ async fn send(
         found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
     let material = Material::artifact(&name, by.job, &entry);
     let run = job.attempt.job.run;
-    let checked =
-        job.state().check_download(run, &material).and_then(|()| job.state().check_rollback_artifacts(run));
+    let checked = job
+        .state()
+        .check_download(run, &material)
+        .and_then(|()| job.state().check_rollback_artifacts(run, by.job.run));
     checked.map_err(|lost| Error::Refused(lost.to_string()))?;
 
     let influences = job.state().influences_of_artifact(run, by);

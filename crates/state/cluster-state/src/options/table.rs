@@ -152,7 +152,7 @@ options! {
         )
         .flag("held-sender")
         .on_new_source(Keeps)
-        .protects(When(holds_fewer_senders), "starts the runs of further senders without approval")
+        .protects(When(holds_fewer_senders), "no longer holds the runs of all senders that it has listed")
         .changed_by(&[Change {
             edition: V0_6,
             default: List(&["Copilot", "copilot-swe-agent[bot]", "anthropic-code-agent[bot]", "openai-code-agent[bot]"]),

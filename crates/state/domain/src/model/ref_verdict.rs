@@ -58,6 +58,10 @@ impl RefVerdict {
         let mut standing = Self {
             last_success: self.last_success,
             failed_commits: self.failed_commits.clone(),
+            // Another failure does not show that the check after the deployment passes again.
+            has_failed_after_deployment: (*newer.has_failed_after_deployment
+                || newer.is_red() && *self.has_failed_after_deployment)
+                .into(),
             ..newer.clone()
         };
         standing.add_to_history(&newer);

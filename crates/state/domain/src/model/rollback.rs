@@ -33,15 +33,17 @@ impl Rollback {
         }
         Ok(())
     }
+}
 
-    /// Fails unless a run has all of [`Self::own_artifacts`]. A download by pattern would not notice that one is gone.
-    pub fn check_present(&self, present: &[Material]) -> Result<(), LostArtifact> {
+impl LostArtifact {
+    /// Fails unless all of `wanted` are present. A download by pattern would not notice that one is gone.
+    pub fn find<'a>(
+        wanted: impl IntoIterator<Item = &'a Material>,
+        present: &[Material],
+    ) -> Result<(), Self> {
         let is_present = |wanted: &Material| {
             present.iter().any(|one| one.name == wanted.name && one.digest == wanted.digest)
         };
-        match self.own_artifacts.iter().find(|wanted| !is_present(wanted)) {
-            Some(lost) => Err(LostArtifact(lost.name.clone())),
-            None => Ok(()),
-        }
+        wanted.into_iter().find(|one| !is_present(one)).map_or(Ok(()), |lost| Err(Self(lost.name.clone())))
     }
 }

@@ -29,6 +29,7 @@ impl ApplyCommand for ApproveRun {
             return Err(wrong_state(format!("run {id}"), "finished", "approving it"));
         }
         context.state.check_active(run.repo, "approving a run")?;
+        context.state.check_may_release(id, context.token)?;
         if !context.state.unapproved.contains(&id) && context.approve_repeats(id) {
             context.run_changed(id, RunChange::Approved);
             context.queue_run_status(id, None);

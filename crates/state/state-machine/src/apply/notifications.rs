@@ -73,9 +73,9 @@ impl ApplyContext<'_> {
     pub(super) fn report_passed_checks(&mut self, id: RunId) {
         let state = &*self.state;
         let has_passed = |run: &&Run| {
-            state.has_passed_up_to_deployments(id, run)
-                && state.decides_ref_verdict(run)
+            state.decides_ref_verdict(run)
                 && state.purpose(id).reports_result()
+                && state.has_passed_up_to_deployments(id, run)
         };
         if let Some(run) = state.runs.get(&id).filter(has_passed).cloned() {
             self.announce_result(id, &run, Outcome::Succeeded);

@@ -66,7 +66,8 @@ impl ApplyCommand for StartRerun {
 /// What a rerun really repeats, which may be another run than the request names.
 struct Origin {
     run: RunId,
-    scope: Option<RerunScope>,
+    /// None if all jobs run again.
+    actions: Option<Vec<RerunAction>>,
     rollback: Option<Arc<Rollback>>,
 }
 
@@ -104,13 +105,11 @@ impl ApplyContext<'_> {
     }
 
     fn rerun(&mut self, request: &StartRerun, rollback_reason: Option<&str>) -> ApplyResult {
-        let StartRerun { id, ref sender, .. } = *request;
-        let Origin { run: of, scope, rollback } = self.origin_of_rerun(request, rollback_reason)?;
+        let StartRerun { id, scope, ref sender, .. } = *request;
+        let Origin { run: of, actions, rollback } = self.origin_of_rerun(request, rollback_reason)?;
         let old = self.state.check_rerunnable(of)?.clone();
-        let actions = match scope {
-            Some(scope) => self.state.plan_rerun(of, scope)?,
-            None => vec![RerunAction::Fresh; usize::from(old.declared)],
-        };
+        self.state.check_may_release(of, self.token)?;
+        let actions = actions.unwrap_or_else(|| vec![RerunAction::Fresh; usize::from(old.declared)]);
         if self.state.runs.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {id}") });
         }
@@ -157,7 +156,7 @@ impl ApplyContext<'_> {
     ) -> Result<Origin, Refusal> {
         let named = request.of;
         let Some(scope) = request.scope else {
-            return Ok(Origin { run: named, scope: None, rollback: None });
+            return Ok(Origin { run: named, actions: None, rollback: None });
         };
 
         let deployment = match (scope, rollback_reason) {
@@ -167,14 +166,17 @@ impl ApplyContext<'_> {
         };
         if let Some(job) = deployment {
             let plan = self.state.plan_rollback(job, rollback_reason.unwrap_or_default())?;
-            let scope = Some(RerunScope::Job(plan.job.index));
-            return Ok(Origin { run: plan.job.run, scope, rollback: Some(Arc::new(plan.rollback)) });
+            return Ok(Origin {
+                run: named,
+                actions: Some(plan.actions),
+                rollback: Some(Arc::new(plan.rollback)),
+            });
         }
 
         // The partial rerun of a rollback is another try of it.
         let (run, scope) = self.state.on_newest_run(named, scope)?;
         let rollback = self.state.runs.get(&run).and_then(|run| run.rollback.0.clone());
-        Ok(Origin { run, scope: Some(scope), rollback })
+        Ok(Origin { run, actions: Some(self.state.plan_rerun(run, scope)?), rollback })
     }
 
     /// Copies the jobs' definitions and specifications for a new run, and renumbers their `needs` and `group`

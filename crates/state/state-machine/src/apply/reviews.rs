@@ -44,6 +44,10 @@ impl ApplyCommand for ReviewJob {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { job: id, approve, ref sender, ref comment } = *self;
         let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
+        if context.state.unapproved.contains(&id.run) {
+            let wanted = format!("reviewing one job; use `troupe run approve {}`", id.run);
+            return Err(wrong_state(format!("job {id}"), "held with its whole run", &wanted));
+        }
         if context.state.hold_reason(id) != Some(HoldReason::Review) || job.state != JobState::Held {
             return Err(wrong_state(format!("job {id}"), job.state.as_str(), "reviewing it"));
         }

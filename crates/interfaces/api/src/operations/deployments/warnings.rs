@@ -124,7 +124,14 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
         let has_followed = run
             .and_then(|id| queries.run(id))
             .is_some_and(|run| run.event.cause.is_some() && queries.root_commit(run) == verdict.commit);
-        let is_check = workflow.counts || workflow.follows.is_some() || has_followed || run == Some(job.run);
+        // Nothing says any more what a deleted follower has followed.
+        let may_have_followed =
+            workflow.event == "workflow_run" && run.is_some_and(|id| queries.run(id).is_none());
+        let is_check = may_have_followed
+            || workflow.counts
+            || workflow.follows.is_some()
+            || has_followed
+            || run == Some(job.run);
         if !is_check {
             continue;
         }
@@ -133,7 +140,9 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
         let checks = run.filter(|_| is_red).and_then(|run| queries.checks_of_rejected_run(run));
         let is_rejected = checks.is_some_and(|checks| checks != Checks::Hidden);
         all.extend(is_rejected.then(|| Warning::Rejected(workflow.name.clone())));
-        if is_red && !is_rejected {
+        // A rerun that waits for its approval has not repeated such a check yet.
+        let has_failed_later = run.is_some_and(|run| queries.has_unmended_later_check(run));
+        if is_red && !is_rejected || has_failed_later {
             failed.insert(workflow.name.clone());
         } else if (workflow.open || workflow.state == "pending")
             && run.is_none_or(|run| has_unfinished_check(queries, run, job))

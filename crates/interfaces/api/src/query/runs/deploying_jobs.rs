@@ -67,6 +67,14 @@ impl RunQueries {
         Ok(self.state.plan_rollback(id, "")?)
     }
 
+    /// Returns whether a check after a deployment has failed in an attempt of this run, and no later attempt has succeeded.
+    pub(crate) fn has_unmended_later_check(&self, run: RunId) -> bool {
+        let attempts =
+            self.attempts_of_family(run).into_iter().rev().filter(|(_, run)| run.rollback.is_none());
+        let mut unsuccessful = attempts.take_while(|(_, run)| run.outcome != Some(Outcome::Succeeded));
+        unsuccessful.any(|(id, _)| self.state.has_failed_after_deployment(id))
+    }
+
     pub(crate) fn end_before_reviews(&self, run: RunId) -> Option<Timestamp> {
         self.state.end_before_reviews(run)
     }

@@ -24,7 +24,7 @@ pub struct EnvironmentState {
     pub current: Option<DeploymentView>,
     /// Whether `current` is missing because its run was deleted.
     pub is_current_deleted: bool,
-    /// Where the next rollback would go: the last success of another commit that was not rolled back itself.
+    /// Where the next rollback would go: the last success that was neither rolled back nor failed a later check.
     pub rollback_target: Option<DeploymentView>,
     /// The last success of another commit.
     pub previous: Option<DeploymentView>,
@@ -223,10 +223,25 @@ impl RunQueries {
         own: &[&'a Deployment<'a>],
         current: &Deployment<'_>,
     ) -> Option<&'a Deployment<'a>> {
+        // A deployment that has failed since may have changed the environment, so the current one is the last good one.
+        let has_failed_since = |one: &&Deployment<'_>| {
+            one.job.attempts > 0
+                && one.job.outcome().is_some()
+                && one.end() > current.end()
+                && one.id.run != current.id.run
+        };
+        if own.iter().any(has_failed_since) {
+            return own.iter().copied().find(|one| one.id == current.id);
+        }
+
         let mut earlier = own.to_vec();
         earlier.retain(|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit);
         earlier.sort_by_key(|one| Reverse(one.end()));
-        earlier.into_iter().find(|one| self.is_older(one, current) && self.rollback_after(one, own).is_none())
+        earlier.into_iter().find(|one| {
+            self.is_older(one, current)
+                && self.rollback_after(one, own).is_none()
+                && !self.state.has_failed_after_deployment(one.id.run)
+        })
     }
 
     /// `own` are the deployments to the same environment.
@@ -371,6 +386,7 @@ impl RunQueries {
             is_current: false,
             finished_at: job.outcome().map(|_| job.finished_at.0),
             is_previous: false,
+            has_failed_check: deployment.has_succeeded() && self.state.has_failed_after_deployment(id.run),
             rollback: run.rollback.as_deref().map(Into::into),
             fate: self.fate(deployment, own),
             artifacts: self
