@@ -47,7 +47,7 @@ pub fn rule(id: &str) -> Rule {
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
              readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments getVerdict \
-             prioritizeRun previewDeployment listRunHosts proposeHosts putRepoOptions",
+             prioritizeRun previewDeployment rollBack listRunHosts proposeHosts putRepoOptions",
         ),
         (
             Rule::Filtered,

@@ -67,9 +67,9 @@ impl Warning {
                 "other_environments",
                 format!("a rerun also deploys to {}; a rollback does not", list(names)),
             ),
-            Self::StartsFollowers(paths) => (
+            Self::StartsFollowers(names) => (
                 "starts_followers",
-                format!("a rerun also starts {}, which may deploy to other environments; a rollback does not", list(paths)),
+                format!("a rerun also starts {}, which may deploy to other environments; a rollback does not", list(names)),
             ),
             Self::ArtifactMissing => ("artifact_missing", "the job downloads an artifact that its run lacks; if that has expired or was deleted, rerun all jobs".to_owned()),
             Self::UntrustedFiles(why) => {

@@ -124,14 +124,20 @@ impl RunQueries {
         let mut environments = BTreeSet::from_iter(jobs.iter().filter_map(environment_of));
         environments.retain(|other| Some(other) != environment_of(&id).as_ref());
 
-        let follows =
-            run.repo.and_then(|repo| self.triggers(repo)).into_iter().flat_map(|all| all.follows.iter());
+        let Some(triggers) = run.repo.and_then(|repo| self.triggers(repo)) else {
+            return (environments, BTreeSet::new());
+        };
         let is_started = |one: &&WorkflowRunTrigger| {
             one.workflows
                 .iter()
                 .any(|name| **name == *run.name || name == ANY_WORKFLOW && *one.path != *run.path)
         };
-        (environments, follows.filter(is_started).map(|one| one.path.clone()).collect())
+        let name = |follower: &WorkflowRunTrigger| {
+            let named =
+                triggers.workflows.iter().find(|one| one.path == follower.path && !one.name.is_empty());
+            named.map_or(&follower.path, |one| &one.name).clone()
+        };
+        (environments, triggers.follows.iter().filter(is_started).map(name).collect())
     }
 
     /// Returns the commit of a run's branch. The inner None means that the branch was deleted.
