@@ -187,6 +187,11 @@ async fn check_after_a_deployment_keeps_main_red_until_it_passes() {
     assert!(is_main_red(&team).await);
     decide(&team, &mended, "approve").await;
     assert!(!is_main_red(&team).await);
+
+    // The workflow's time ends before the wait for the reviewer.
+    let run = team.node.finished(&mended).await;
+    let millis = run["jobs"][0]["finished_at"].as_u64().unwrap() - run["created_at"].as_u64().unwrap();
+    assert_eq!(team.node.get("/v1/tests/team/demo").await.1["workflows"][0]["millis"], json!([millis]));
     team.node.stop().await;
 }
 

@@ -62,7 +62,8 @@ impl ClusterState {
         self.separates_deployments() && failed.any(is_later_check)
     }
 
-    /// Returns when the last of a run's jobs has ended that waited for no reviewer. None if no job has waited for one.
+    /// Returns when the last of a run's jobs has ended that waited for no reviewer. None if all jobs have waited for one,
+    /// or none.
     #[must_use]
     pub fn end_before_reviews(&self, run: RunId) -> Option<domain::Timestamp> {
         let is_reviewed = |id: &JobId| self.reviews.contains(id) || self.is_rejected_job(*id);
@@ -75,7 +76,7 @@ impl ClusterState {
         let behind = self.jobs_behind(run, &reviewed);
         let is_earlier = |id: JobId| !reviewed.contains(&id.index) && !behind.contains(&id.index);
         let ends = self.leaf_jobs(run).filter(|(id, _)| is_earlier(*id)).map(|(_, job)| job.finished_at);
-        ends.chain(self.runs.get(&run).map(|run| run.created_at)).max()
+        ends.max()
     }
 
     /// A job that waits for its concurrency group or its next try runs soon, and may be a test.
