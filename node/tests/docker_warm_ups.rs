@@ -79,14 +79,14 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: |
-          if wget -qO object $TROUPE_BUILD_CACHE_URL/object; then echo got $(cat object); exit; fi
+          if wget -qO object $TROUPE_BUILD_CACHE_URL/troupe-compiled/object; then echo got $(cat object); exit; fi
           echo got nothing; url=${TROUPE_BUILD_CACHE_URL#http://}; host=${url%%/*}; mkfifo answer
           {
-            printf '%s\r\n' "PUT /${url#*/}/object HTTP/1.0" "Host: $host" "Content-Length: $(wc -c <src/code)" ''
+            printf '%s\r\n' "PUT /${url#*/}/troupe-compiled/object HTTP/1.0" "Host: $host" "Content-Length: $(wc -c <src/code)" ''
             cat src/code; head -1 answer >&2
           } | nc ${host%:*} ${host##*:} >answer
 "#;
-    let project = Project::start(workflow, |_| {}).await;
+    let project = Project::reusing(workflow, |_| {}).await;
     for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
         let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
         assert_eq!(line(ended.is("branch", "succeeded"), "got"), wanted);
