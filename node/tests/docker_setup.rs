@@ -68,7 +68,7 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
     assert!(parts.iter().any(|part| part["name"] == "Test" && part["usual_millis"].is_u64()), "{parts:#?}");
     let shown = team.set(&format!("run show {id} --steps")).await;
     assert!(
-        shown.contains("The set-up was reused from run #2")
+        shown.contains("The set-up was reused from an earlier run")
             && shown.contains("usually".to_uppercase().as_str()),
         "{shown}"
     );
@@ -263,6 +263,8 @@ jobs:
         ["node", "node dep true", "state"]
     );
     assert_eq!(second.run["annotations"][0]["message"], "thing", "{:#}", second.run);
+    second.says(0, "troupe: post-job part of step");
+    assert!(!second.logs[0].contains("add-matcher"), "{}", second.logs[0]);
     project.team.set("cache remove team/demo --key k-").await;
     let third = project.push().await;
     assert_eq!(setup(&third)["why"], "step 3: it would restore another cache");

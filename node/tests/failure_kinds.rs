@@ -64,6 +64,7 @@ async fn known_flaky_test_is_marked_at_its_first_failure_and_retried_by_choice()
     let mark = ["flaky: it both passed and failed on 1 commit"];
     assert_has(&project.troupe(&["logs", id(&marked), "--failed"]).await.text(), &mark);
     assert_has(&project.page(&format!("/runs/{}", id(&marked))).await, &mark);
+    assert_has(&project.page("/runs?branch=change-1").await, &["Known flaky test"]);
 
     configure(&project, "--retry-flaky").await;
     // A request without the setting keeps it.
@@ -79,6 +80,7 @@ async fn known_flaky_test_is_marked_at_its_first_failure_and_retried_by_choice()
     let faulty = pull_request(&project, 3, &main, "message", "wrong sum").await;
     assert_eq!(faulty["outcome"], "failed");
     assert_eq!(failure(&project, &faulty).await["tests"][0]["kind"]["name"], "new");
+    assert!(!project.page("/runs?branch=change-3").await.contains("Known flaky test"));
 
     // This failure has the flake's message, but the change has touched what the test is named after.
     let near = pull_request(&project, 4, &main, "gateway.py", "race").await;
@@ -208,5 +210,31 @@ async fn job_that_deploys_without_an_environment_gets_no_retry_for_a_flaky_test(
 
     let flaked = pull_request(&project, 1, &main, "words", "one").await;
     assert_eq!(json!([flaked["outcome"], flaked["jobs"][0]["flaky_retry_unsafe"]]), json!(["failed", true]));
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failure_of_a_workflow_that_the_change_has_added_is_new() {
+    let failing =
+        |event| format!("on: {event}\njobs: {{ test: {{ runs-on: linux, steps: [run: exit 1] }} }}");
+    let project =
+        Project::start("on: workflow_dispatch\njobs: { test: { runs-on: linux, steps: [run: ls] } }").await;
+    let before = project.git.commit(".github/workflows/old.yml", &failing("pull_request")).unwrap();
+    let base = json!({ "commit": before });
+    let kind = async |run: &Value| failure(&project, run).await["kind"]["description"].to_string();
+
+    assert_has(&kind(&pull_request(&project, 1, &base, "words", "one").await).await, &["origin unknown"]);
+
+    fixtures::git(&project.git.repo(), &["rm", "-q", ".github/workflows/old.yml"]).unwrap();
+    let before = project.git.commit("words", "two").unwrap();
+    let base = json!({ "commit": before });
+    let added = pull_request(&project, 2, &base, ".github/workflows/a.yml", &failing("pull_request")).await;
+    assert_has(&kind(&added).await, &["new: this change has added the workflow"]);
+
+    let after = project.git.commit(".github/workflows/b.yml", &failing("push")).unwrap();
+    let push = json!({ "ref": "refs/heads/main", "before": before, "after": after });
+    let (_, receipt) = project.node.event("push", &after, &push).await;
+    let pushed = project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await;
+    assert_has(&kind(&pushed).await, &["new: this change has added the workflow"]);
     project.node.stop().await;
 }

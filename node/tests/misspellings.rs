@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::project_support::assert_has;
 use crate::setup_support::MAIN;
+use crate::teams_support::Connected;
 use crate::trust_support::Team;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,5 +42,41 @@ jobs:
     assert_eq!((failed.matches("is 1799").count(), failed.matches("==> ").count()), (1, 3), "{failed}");
     assert_has(&team.cli(&format!("run show {run}")).await.text(), &["total is 1799"]);
     assert_has(&team.cli("rerun 1").await.stderr, &["troupe run rerun"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_to_a_missing_organisation_has_a_problem_until_it_is_mended() {
+    let world = Connected::to_gitlab(&["acme"], 240).await;
+    world.forge.add_user("ada");
+    let set_groups =
+        async |groups| world.node.put("/v1/connections/forge", json!({ "groups": groups })).await.1;
+
+    let warnings = set_groups(["acne", "ada"]).await["warnings"].to_string();
+    assert_has(&warnings, &["no organisation", "Did you mean", "acme"]);
+    let has_problem = |connection: &serde_json::Value| connection["problem"].is_string();
+    let problem =
+        world.node.get_until("/v1/connections/forge", "a problem", has_problem).await["problem"].to_string();
+    assert!(problem.contains("acne") && !problem.contains("acme") && !problem.contains("ada"), "{problem}");
+
+    set_groups(["acme", "ada"]).await;
+    world.node.get_until("/v1/connections/forge", "no problem", |connection| !has_problem(connection)).await;
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_say_what_waits_for_approval_and_where_secrets_are() {
+    let workflow =
+        "on: push\njobs: { deploy: { runs-on: linux, environment: production, steps: [run: ls] } }";
+    let team = Team::start(workflow, |_| {}).await;
+    team.set("environment set team/demo production --approval").await;
+    team.set("secret set team/demo KEY --environment production --body hunter22").await;
+    team.send("push", &team.push_of(MAIN, "ada")).await;
+    team.node.run_until(|run| run["needs_review"] == true).await;
+
+    let runs = team.cli("runs").await;
+    assert_has(&runs.text(), &[" open "]);
+    assert_has(&runs.stderr, &["open, but waiting for approval: team/demo#1"]);
+    assert_has(&team.cli("secret list team/demo").await.stderr, &["--environment for those of production"]);
     team.node.stop().await;
 }

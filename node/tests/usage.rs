@@ -54,7 +54,7 @@ async fn commit_that_is_built_twice_is_named_to_those_with_a_role() {
     let shown = project.troupe(&["usage"]).await;
     assert_has(&shown.stderr, &finding);
     assert!(!shown.text().contains("twice"), "scripts read the table");
-    assert_has(&project.page("/usage?repo=demo").await, &["Find waste"]);
+    assert_has(&project.page("/usage?repo=demo").await, &finding);
     assert_has(&project.page("/usage?repo=demo&waste=true").await, &finding);
     assert_eq!(project.troupe(&["--json", "usage"]).await.json()["waste"], json!(null));
     assert_eq!(

@@ -34,7 +34,11 @@ async fn queue_has_one_row_and_an_estimate_for_a_run_and_usage_has_its_failure_r
 
     std::fs::remove_file(project.dir.path().join("hold")).unwrap();
     project.finished(&run).await;
-    assert_has(&project.page("/usage").await, &["Failure rate by month", "12.5 %", "Waiting by hour"]);
+    let today = &common::text::rfc3339(api::now().0)[.."2026-03-31".len()];
+    let daily = ["Failure rate by day", "12.5 % of all attempts", "Waiting by hour"];
+    assert_has(&project.page("/usage").await, &daily);
+    assert_has(&project.page(&format!("/usage?month={}", &today[..7])).await, &daily);
+    assert_has(&project.page(&format!("/usage?month={}", &today[..4])).await, &["Failure rate by month"]);
     assert_eq!(project.page("/").await.matches(&format!("href=\"/runs/{run}\"")).count(), 1);
     project.node.stop().await;
 }

@@ -323,7 +323,7 @@ async fn home_warns_of_red_checks_and_of_a_later_deployment() {
     deploy(&team, &push(&team, "fine").await).await;
     assert_has(
         &browser.page("/").await,
-        &["Checks of this commit have failed", "the later run #2 is deployed", "/deployments/team/demo"],
+        &["Checks of this commit have failed", "older code: the later commit", "/deployments/team/demo"],
     );
     team.node.stop().await;
 }

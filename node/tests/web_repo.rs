@@ -83,6 +83,9 @@ async fn nightly_success_is_not_the_last_pass_of_failing_pushes() {
     let browser = Browser::with_token(&team.node, &team.node.token).await;
     let last_pass = format!("It last passed on <a href=\"/commit/team/demo/{passed}\"");
     assert_has(answer(&browser.page("/repos/team/demo").await), &["main is red", &last_pass]);
+    let runs = browser.page("/runs").await;
+    assert_has(&runs, &[">schedule<"]);
+    assert!(!runs.contains(cron), "a scheduled run is named after its workflow");
     team.node.stop().await;
 }
 

@@ -312,6 +312,8 @@ async fn files_of_an_artifact_open_in_a_sandbox_without_a_cookie() {
     let browser = Browser::with_token(&project.node, &project.node.token).await;
     let report = Browser::new(&project.node);
     let page = browser.page(&root).await;
+    let run = root.split(['/', '.']).nth(2).unwrap();
+    assert_eq!(link(&browser.page(&format!("/runs/{run}")).await, "Open report"), link(&page, "Open report"));
     let index = redirect(&browser, &link(&page, "Open report")).await;
     let picture = redirect(&browser, &link(&browser.page(&link(&page, "html/")).await, "a #%ü.svg")).await;
     for (path, content_type) in [(&index, "text/html"), (&picture, "image/svg+xml")] {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Takes docs/run.png: runs the workflow in tests/browser/picture on three nodes, and opens its page in Chromium.
+# Takes the pictures in docs: runs the workflow in tests/browser/picture on three nodes, and opens pages in Chromium.
 #
 # Environment:
 #   TROUPE_BIN   the binary of the nodes; without it, the script builds one
@@ -17,4 +17,4 @@ find_rust
 on_path chromedriver || install_packages chromium chromium-driver
 find_binary
 export TROUPE_BIN
-exec cargo run --quiet -p chaos --bin browse -- screenshot docs/run.png
+exec cargo run --quiet -p chaos --bin browse -- screenshot docs

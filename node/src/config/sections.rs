@@ -194,7 +194,8 @@ pub struct Leases {
     /// most four fifths of `leader_ms`.
     pub node_ms: u64,
     /// Milliseconds without a renewed lease for which jobs that are safe to run twice go on, at most 86400000. Those
-    /// are jobs without an environment or a concurrency group. 0 ends them after `node_ms`, like all others.
+    /// are jobs that have no environment or concurrency group, and do not seem to deploy or publish. 0 ends them after
+    /// `node_ms`, like all others.
     pub safe_job_ms: u64,
 }
 

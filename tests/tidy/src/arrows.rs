@@ -1,4 +1,4 @@
-//! Lists which crates may depend on which, as `docs/internals/architecture.md` describes it.
+//! Lists which crates may depend on which.
 
 /// Each crate of the workspace (by folder) and the crates of the workspace that it may depend on. Development
 /// and build dependencies count too.

@@ -1,4 +1,4 @@
-//! Checks manifests: which crates may depend on which (the diagram in `docs/internals/architecture.md`), and
+//! Checks manifests: which crates may depend on which (see `arrows`), and
 //! settings that every manifest must have.
 
 use crate::arrows::ARROWS;
@@ -67,10 +67,7 @@ pub fn arrows(file: &File) -> Vec<Violation> {
         Err(e) => return fail(format!("is not valid TOML: {e}")),
     };
     let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == krate) else {
-        return fail(
-            "is a new crate: add its allowed dependencies to docs/internals/architecture.md and tests/tidy"
-                .to_owned(),
-        );
+        return fail("is a new crate: add its allowed dependencies to tests/tidy/src/arrows.rs".to_owned());
     };
     let never = NEVER.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, list)| list);
 

@@ -31,6 +31,18 @@ impl ForgeApi<'_> {
         Ok(all.into_iter().map(|(name, id)| (name.to_ascii_lowercase(), id)).collect())
     }
 
+    /// Returns whether the token sees an organization or a user of this name.
+    pub async fn has_owner(&self, name: &str) -> Result<bool, Error> {
+        self.platform()?.has_owner(self, &format!("look up {name:?}"), name).await
+    }
+
+    pub(crate) async fn exists(&self, purpose: &str, path: &str) -> Result<bool, Error> {
+        match self.json::<serde::de::IgnoredAny>(Call::get(purpose, path)).await {
+            Err(Error::NotFound(_)) => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
     /// Registers an application for signing in, and returns its client id and secret. On GitLab only the
     /// instance's administrators may do this.
     pub async fn create_oauth_application(

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use forge::Person;
-use forge::status::State;
+use forge::status::{State, encode_segment};
 use serde_json::Value;
 
 use crate::request::Reply;
@@ -43,6 +43,11 @@ pub(crate) trait Platform: Sync {
     fn new_webhook(&self, url: &str, secret: &str) -> Option<Value>;
 
     fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>>;
+
+    /// Returns whether the token sees an organization or a user of this name. On GitHub and Gitea, both are users.
+    fn has_owner<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, name: &'a str) -> ApiFuture<'a, bool> {
+        Box::pin(async move { api.exists(purpose, &format!("/users/{}", encode_segment(name))).await })
+    }
 
     fn own_repos<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str) -> ApiFuture<'a, Vec<ForgeRepo>>;
 

@@ -83,7 +83,12 @@ impl Server {
                 Ok(None) => {
                     results.add(format!("list {owner}"), warning("the connection sees no repository there"))
                 }
-                Err(error) => results.add(format!("find a repository of {owner}"), Err(error)),
+                Err(error) => {
+                    results.add(
+                        format!("find a repository of {owner}"),
+                        Err(self.explain_error(owner, error).await),
+                    );
+                }
             }
         }
         results.0

@@ -207,9 +207,46 @@ impl Server {
         }
         let mut problems = Vec::new();
         for organization in self.listed_owners() {
-            problems.extend(self.try_organization(organization).await.err().map(|error| error.to_string()));
+            if let Err(error) = self.try_organization(organization).await {
+                problems.push(self.explain_error(organization, error).await.to_string());
+            }
         }
         problems
+    }
+
+    /// Returns a problem for each listed organisation that does not exist. Viewers may read it, so it suggests no name.
+    pub(crate) async fn missing_owners(&self) -> Result<Vec<String>, Error> {
+        if self.is_app() || self.forge().is_none() {
+            return Ok(Vec::new());
+        }
+
+        let state = self.connector.state();
+        let api = self.api(&self.secrets.token)?;
+        let mut problems = Vec::new();
+        for owner in self.listed_owners() {
+            // A private organisation may be hidden from the token, although its members have signed in.
+            let has_members = state.group_ids.iter().any(|((connection, group), _)| {
+                *connection == self.name && group.split('/').next() == Some(owner)
+            });
+            if !has_members && !api.has_owner(owner).await? {
+                problems.push(describe_missing_owner(owner));
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Replaces an error about an owner that does not exist, and suggests the nearest of the token's organisations.
+    pub(crate) async fn explain_error(&self, owner: &str, error: Error) -> Error {
+        let Ok(api) = self.api(&self.secrets.token) else { return error };
+        let is_not_found = matches!(error, Error::Server(forge_api::Error::NotFound(_)));
+        if self.is_app() || !is_not_found || api.has_owner(owner).await.unwrap_or(true) {
+            return error;
+        }
+
+        let known = api.organizations().await.unwrap_or_default();
+        let nearest = workflow::closest_match(known.keys().map(String::as_str), owner);
+        let hint = nearest.map(|name| format!(". Did you mean {name:?}?")).unwrap_or_default();
+        forge_api::Error::NotFound(describe_missing_owner(owner) + &hint).into()
     }
 
     /// Returns the organisations and people that the connection's settings name.
@@ -273,4 +310,8 @@ impl Connector {
         };
         self.commit(command).await.map(drop)
     }
+}
+
+fn describe_missing_owner(owner: &str) -> String {
+    format!("the forge has no organisation {owner:?}, or hides it from the connection's token")
 }

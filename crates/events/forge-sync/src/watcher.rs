@@ -99,6 +99,8 @@ struct Watcher {
     reported: Option<String>,
     /// The rounds until the provider is asked again whether it accepts the client.
     quiet_checks_left: u32,
+    /// The problems of the listed organisations that the forge did not know when it was last asked.
+    missing_owners: Vec<String>,
 }
 
 impl Connector {
@@ -130,6 +132,7 @@ impl Connector {
             fetch_problem: None,
             reported: None,
             quiet_checks_left: 0,
+            missing_owners: Vec::new(),
         };
         watcher.spread_first_checks();
         loop {
@@ -295,6 +298,13 @@ impl Watcher {
         server.check().await?;
         let state = self.connector.state();
         let mut problems = Vec::new();
+        // The check of the credentials above already reports a forge that does not answer.
+        if (self.quiet_checks_left == 0 || !self.missing_owners.is_empty())
+            && let Ok(missing) = server.missing_owners().await
+        {
+            self.missing_owners = missing;
+        }
+
         let provider = server.provider();
         let checked = match self.quiet_checks_left {
             0 => provider.check().await.map(|()| QUIET_CHECKS),
@@ -311,6 +321,7 @@ impl Watcher {
         self.repaired.retain(|_, at| at.elapsed() < WEBHOOK_REPAIR_PAUSE);
         problems.extend(server.update_access().await);
         problems.extend(self.fetch_problem.clone());
+        problems.extend(self.missing_owners.clone());
         for organization in &server.settings.enable_all {
             let sync = self.organizations.entry(organization.clone()).or_default();
             sync.enable_new_repos(&server, organization, self.pace.round(), &mut self.lacks_webhook).await;

@@ -21,7 +21,7 @@ pub fn for_state(text: &str) -> Option<AnsiColor> {
             Some(AnsiColor::Red)
         }
         "open" | "placed" | "running" => Some(AnsiColor::Cyan),
-        "queued" | "held" | "paused" | "draining" | "drained" | "restarting" | "warning" => {
+        "queued" | "held" | "needs" | "paused" | "draining" | "drained" | "restarting" | "warning" => {
             Some(AnsiColor::Yellow)
         }
         "cancelled" | "skipped" => Some(AnsiColor::BrightBlack),

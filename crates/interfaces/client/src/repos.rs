@@ -42,7 +42,10 @@ pub enum Command {
         yes: bool,
     },
     /// Add a repository or change it; secrets that are omitted stay as they are.
-    #[command(visible_alias = "edit")]
+    #[command(
+        visible_alias = "edit",
+        override_usage = "troupe repo add [OPTIONS] <NAME> <CLONE_URL>\n       troupe repo edit [OPTIONS] [NAME]"
+    )]
     Add(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
@@ -87,8 +90,9 @@ pub enum Visibility {
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
-    name: RepoName,
+    /// Name of the repository: letters, digits, . _ and -, in parts separated by /. Omit it to change the
+    /// repository of this checkout.
+    name: Option<RepoName>,
     /// URL to clone it from: https, http, ssh or git. Omit it to change other settings of a repository.
     clone_url: Option<String>,
     /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository without --poll. Set
@@ -194,7 +198,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 }
 
 async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failure> {
-    let name = args.name.clone();
+    let name = checkout_repo::name_or_default(client, args.name.as_ref()).await?;
+    let name: RepoName = name.parse().map_err(|error| Problem::invalid("NAME", error))?;
     let no_check = args.no_check;
     let (clone_url, hooks) = match &args.clone_url {
         Some(url) if args.poll.is_some_and(|seconds| seconds > 0) => {

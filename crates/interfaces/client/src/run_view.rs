@@ -66,8 +66,8 @@ pub fn status(run: &RunView) -> &str {
     match &run.outcome {
         Some(outcome) => outcome,
         None if run.paused_at.is_some() => "paused",
-        None if run.needs_approval => "held",
         None if run.failing => "failing",
+        None if run.needs_approval || run.needs_review => "needs approval",
         None => "open",
     }
 }

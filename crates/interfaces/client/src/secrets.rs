@@ -9,6 +9,7 @@ use super::settings_owner::{OWNER_HELP, SettingsOwner};
 use super::value_options::{self, Assignments, Scope, Source};
 use super::{Client, Failure, input, output, table};
 use api_model::dto::{self, SecretLimitsView, SecretNames};
+use api_model::operations::environments::ListEnvironments;
 use api_model::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 #[derive(Debug, Subcommand)]
@@ -165,8 +166,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::List { repo, scope, fields } => {
             value_options::refuse_times(&fields)?;
             let repo = scope.owner(client, repo).await?;
-            let answer =
-                client.call(&ListSecrets { repo: repo.clone(), environment: scope.environment }).await?;
+            let answer = client
+                .call(&ListSecrets { repo: repo.clone(), environment: scope.environment.clone() })
+                .await?;
             if !fields.is_empty() {
                 let describe = |name: String| value_options::describe(&repo, &name, None);
                 return fields::print_all(answer.parse()?.names.into_iter().map(describe), &fields)
@@ -184,6 +186,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             for (name, prefix) in inherited.iter().filter(|(name, _)| !names.contains(name)) {
                 output::print(&format!("{name}  (from {prefix})"))?;
+            }
+
+            if names.is_empty() && inherited.is_empty() {
+                output::notice(&describe_no_secrets(client, &repo, &scope).await);
             }
         }
         Command::Show { repo, name, scope } => {
@@ -207,6 +213,28 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+/// Leaves out the environments that cannot be read, because the list does not depend on them.
+async fn describe_no_secrets(client: &Client, repo: &str, scope: &Scope) -> String {
+    let none = format!("{} has no secrets", scope.describe(repo));
+    if scope.environment.is_some() || repo.ends_with('*') {
+        return none;
+    }
+
+    let environments = client.get(&ListEnvironments { repo: repo.to_owned() }).await;
+    let mut with_secrets = Vec::new();
+    for environment in environments.map(|all| all.items).unwrap_or_default() {
+        let request = ListSecrets { repo: repo.to_owned(), environment: Some(environment.name.clone()) };
+        if client.get(&request).await.is_ok_and(|secrets| !secrets.names.is_empty()) {
+            with_secrets.push(environment.name);
+        }
+    }
+
+    if with_secrets.is_empty() {
+        return none;
+    }
+    format!("{none} of its own; add --environment for those of {}", with_secrets.join(", "))
 }
 
 fn show(all: &SecretNames, name: &str, json: bool) -> Result<(), Failure> {

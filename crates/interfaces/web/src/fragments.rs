@@ -213,7 +213,12 @@ fn run_row(visit: &Visit, queries: &RunQueries, id: RunId, run: &Run, earlier: &
             (run_status(queries, id, run).icon())
             div.grow {
                 a.name href={ "/runs/" (id) } { (title) }
-                @if let Some(line) = queries.failure_line(id) { div.run-failure[!queries.is_rejected_run(id)] { @if failed_jobs > 1 { (failed_jobs) " jobs failed, first " } (line) } }
+                @if let Some(line) = queries.failure_line(id) {
+                    div.run-failure[!queries.is_rejected_run(id)] {
+                        @if queries.has_failed_only_by_flakes(id) { (Status::Held.pill_with("Known flaky test")) " " }
+                        @if failed_jobs > 1 { (failed_jobs) " jobs failed, first " } (line)
+                    }
+                }
                 div.muted {
                     @if let Some(repo) = repo { (repo) " / " (shorten(short_workflow(&run.name), 60)) " · " }
                     (run_number(queries, id, run))

@@ -22,24 +22,17 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let repo = visit.query("repo");
     let month = visit.query("month");
     let queries = visit.queries();
-    let wants_waste = visit.query("waste") == "true";
-    let UsageView { items, sizes, waste } = visit
-        .get(GetUsage { repo: non_empty(repo), month: non_empty(month), waste: wants_waste.then_some(true) })
-        .await?;
+    let UsageView { items, sizes, waste } =
+        visit.get(GetUsage { repo: non_empty(repo), month: non_empty(month), waste: Some(true) }).await?;
     let only = non_empty(repo).map(|name| queries.resolve_repo(&parse("repository", &name)?)).transpose()?;
-    // The charts have all months, whichever one is chosen.
+    // The filter offers all months, whichever one is chosen.
     let totals = if month.is_empty() {
         trends::monthly_totals(&items)
     } else {
         queries.scan(move |queries| trends::monthly_totals(&queries.usage_rows(only, ""))).await?
     };
-    let recent_waits = if month.is_empty() && !wants_waste {
-        Some(queries.open_work().scan(move |queries| queries.waits_in_memory(only)).await?)
-    } else {
-        None
-    };
-    let waits = waste.as_ref().or(recent_waits.as_ref());
-    let charts = trends::cards(visit, &totals, waits);
+    let waste = waste.unwrap_or_default();
+    let charts = trends::cards(visit.now, month, &totals, &waste);
     let periods = trends::periods(&totals, month);
     let months = Vec::from_iter(items.chunk_by(|one, other| one.month == other.month));
     let shown = if month.is_empty() && repo.is_empty() { MAX_MONTHS } else { months.len() };
@@ -49,10 +42,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             tr { td { (one.repo) } td { (short_workflow(&one.workflow)) } td { a href={ "/jobs/" (one.job) } { (one.key) } } td { (one.advice) } }
         }
     };
-    let findings = waste.unwrap_or_default().describe();
+    let findings = waste.describe();
     let waste_title = format!("Waste in {}", if month.is_empty() { "the last 30 days" } else { month });
     let waste_list = html! {
-        @if findings.is_empty() { p.empty { "No waste was found." } }
         ul.rows { @for line in findings.iter().take(MAX_ROWS) { li.row { div.grow { (line) } } } }
         (omitted_count(findings.len(), MAX_ROWS))
     };
@@ -60,7 +52,6 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         div.heading {
             h1 { "Usage" }
             div.actions {
-                @if !wants_waste { a.button href=(url("/usage", [("repo", repo), ("month", month), ("waste", "true")])) { "Find waste" } }
                 a.button href=(url("/usage.csv", [("repo", repo), ("month", month)])) { "Download CSV" }
             }
         }
@@ -70,7 +61,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             button { "Filter" }
         }
         (charts)
-        @if wants_waste { (card(&waste_title, waste_list)) }
+        @if !findings.is_empty() { (card(&waste_title, waste_list)) }
         @if !sizes.is_empty() { (table_card("Jobs whose size is far from their need", &["Repository", "Workflow", "Job", "Finding"], "", advice)) }
         (omitted_count(sizes.len(), MAX_ROWS))
         @if months.is_empty() { div.card { p.empty { "No job has ended in this time." } } }
@@ -101,7 +92,7 @@ fn usage_row(name: &str, row: &UsageRow) -> Markup {
                 (fact("Waiting time", trends::seconds(row.waiting_seconds)))
                 (fact("Processor time", trends::seconds(row.processor_seconds)))
                 (fact("Attempts", row.attempts))
-                (fact("Failure rate", trends::failure_rate(row).map_or_else(|| "unknown".to_owned(), trends::percent)))
+                (fact("Failure rate", trends::failure_rate(row.failed, row.succeeded).map_or_else(|| "unknown".to_owned(), trends::percent)))
             }
         }
     }

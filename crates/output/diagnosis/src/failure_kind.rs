@@ -41,6 +41,8 @@ pub enum MissingEvidence {
 pub enum BaseOutcome {
     Passed,
     Failed(BaseFailure),
+    /// The change has added the workflow's file.
+    NoWorkflow,
     Missing(MissingEvidence),
 }
 
@@ -118,7 +120,7 @@ impl FailureEvidence {
                 FailureKind::Unknown(MissingEvidence::BaseResult)
             }
             BaseOutcome::Failed(_) => FailureKind::AlsoOnBase,
-            BaseOutcome::Passed => FailureKind::New,
+            BaseOutcome::Passed | BaseOutcome::NoWorkflow => FailureKind::New,
             BaseOutcome::Missing(missing) => FailureKind::Unknown(*missing),
         }
     }

@@ -46,16 +46,15 @@ fn message_id(id: &NotificationId) -> String {
 /// Beside a pull request, people would take `REPO#NUMBER` for another one, so the run's number is left out there.
 fn subject(run: &Notification, details: Option<&RunDetails>, verb: &str) -> String {
     let Notification { repo, number, workflow, git_ref, .. } = run;
-    let strip = |prefixes: [&str; 3]| prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix));
-    let in_ref = strip(["refs/pull/", "refs/merge-requests/", "refs/pull-requests/"])
-        .and_then(|rest| rest.split('/').next());
+    let in_ref = details.and(domain::pull_request_in_ref(git_ref)).map(|number| number.to_string());
     let known = details
         .and_then(|details| details.pull_request.as_ref())
         .map(|pull| format!("{} ({})", pull.number, pull.branch));
-    match known.as_deref().or(details.and(in_ref)) {
+    match known.or(in_ref) {
         Some(pull_request) => format!("{repo}: {workflow} {verb} on pull request #{pull_request}"),
         None => {
-            let branch = strip(["refs/heads/", "refs/tags/", "refs/"]).unwrap_or(git_ref);
+            let prefixes = ["refs/heads/", "refs/tags/", "refs/"];
+            let branch = prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix)).unwrap_or(git_ref);
             format!("{repo}#{number}: {workflow} {verb} on {branch}")
         }
     }

@@ -1,6 +1,8 @@
 //! Which tests are known to be flaky, and which jobs get a retry for them (docs/adr/0087).
 
-use domain::{AttemptId, Flake, Job, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel};
+use domain::{
+    AttemptId, Flake, Job, JobForm, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel,
+};
 
 use crate::ClusterState;
 use crate::options::RETRY_FLAKY;
@@ -55,6 +57,19 @@ impl ClusterState {
         job.outcome() == Some(Outcome::Failed)
             && self.qualifies_for_flaky_retry(id, job)
             && !self.is_repeatable(id)
+    }
+
+    /// Returns whether jobs of a run have failed, and all of them only in tests that are known to be flaky.
+    #[must_use]
+    pub fn has_failed_only_by_flakes(&self, run: RunId) -> bool {
+        let Some(repo) = self.repo_of(run) else { return false };
+        let has_failed = |job: &Job| {
+            job.result().is_some_and(Outcome::is_failure) && !matches!(job.form, JobForm::Group { .. })
+        };
+        let mut failed = self.jobs_of(run).filter(|(_, job)| has_failed(job)).peekable();
+
+        failed.peek().is_some()
+            && failed.all(|(id, job)| self.has_only_known_flakes(repo, job.attempt_id(id)))
     }
 
     fn qualifies_for_flaky_retry(&self, id: JobId, job: &Job) -> bool {

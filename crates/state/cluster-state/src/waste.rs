@@ -1,4 +1,5 @@
-//! Finds failing schedules, commits that are built twice, and the hours in which people wait (docs/adr/0067).
+//! Finds failing schedules, commits that are built twice, the hours in which people wait, and the cost of each day
+//! (docs/adr/0067).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,6 +13,7 @@ const MIN_SCHEDULE_FAILURES: usize = 3;
 /// Nobody minds a shorter wait, and even an idle cluster takes a moment to place a job.
 const MIN_WAIT_MS: u64 = 10_000;
 const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// Sums up runs one by one, so that they need not be in memory together.
 #[derive(Debug, Default)]
@@ -21,6 +23,7 @@ pub struct WasteTally {
     /// By workflow and commit.
     commits: BTreeMap<(RepoWorkflow, String), CommitBuilds>,
     hours: BTreeMap<u8, HourlyWait>,
+    days: BTreeMap<Timestamp, DailyUsage>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,23 +61,28 @@ pub struct HourlyWait {
     pub millis: u64,
 }
 
+/// The sums of the attempts that ended on one day.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct DailyUsage {
+    pub machine_millis: u64,
+    pub succeeded: u64,
+    pub failed: u64,
+}
+
 impl WasteTally {
     /// Runs must be added newest first.
     pub fn add(&mut self, state: &ClusterState, id: RunId, run: &Run, now: Timestamp) {
-        self.add_waits_of(state, id, run, now);
+        self.add_usage(state, id);
+        if is_awaited(run) {
+            self.add_waits(own_jobs(state, id).filter_map(|(_, job)| last_wait(job, now)).collect());
+        }
+
         let Some(repo) = run.repo.filter(|_| !run.event.is_trial()) else { return };
         let workflow = RepoWorkflow { repo, path: Arc::clone(&run.path) };
         if run.event.kind == EventKind::Schedule {
             self.add_scheduled_run(state, workflow, id, run);
         } else if run.rerun_of.is_none() {
             self.add_build(state, workflow, id, run);
-        }
-    }
-
-    /// Counts a run only for [`Self::waiting_hours`].
-    pub fn add_waits_of(&mut self, state: &ClusterState, id: RunId, run: &Run, now: Timestamp) {
-        if is_awaited(run) {
-            self.add_waits(own_jobs(state, id).filter_map(|(_, job)| last_wait(job, now)).collect());
         }
     }
 
@@ -102,6 +110,22 @@ impl WasteTally {
     #[must_use]
     pub fn waiting_hours(&self) -> &BTreeMap<u8, HourlyWait> {
         &self.hours
+    }
+
+    /// Returns the usage by the start of its day, in UTC.
+    #[must_use]
+    pub fn days(&self) -> &BTreeMap<Timestamp, DailyUsage> {
+        &self.days
+    }
+
+    fn add_usage(&mut self, state: &ClusterState, run: RunId) {
+        for (_, attempt) in own_jobs(state, run).flat_map(|(job, _)| state.attempts_of(job)) {
+            let Some(outcome) = attempt.outcome else { continue };
+            let day = self.days.entry(Timestamp(attempt.finished_at.0 / DAY_MS * DAY_MS)).or_default();
+            day.machine_millis += attempt.finished_at.millis_since(attempt.placed_at);
+            day.succeeded += u64::from(outcome == Outcome::Succeeded);
+            day.failed += u64::from(outcome.is_failure());
+        }
     }
 
     fn add_scheduled_run(&mut self, state: &ClusterState, workflow: RepoWorkflow, id: RunId, run: &Run) {

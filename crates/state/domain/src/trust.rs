@@ -342,6 +342,13 @@ impl Event {
 const NAMESPACES: [&str; 5] =
     ["refs/heads/", "refs/tags/", "refs/pull/", "refs/merge-requests/", "refs/pull-requests/"];
 
+/// Returns the number in a pull request's own ref.
+#[must_use]
+pub fn pull_request_in_ref(git_ref: &str) -> Option<u64> {
+    let rest = NAMESPACES[2..].iter().find_map(|start| git_ref.strip_prefix(start))?;
+    rest.split('/').next()?.parse().ok().filter(|number| *number > 0)
+}
+
 fn is_branch_or_tag(git_ref: &str) -> bool {
     NAMESPACES[..2].iter().any(|start| git_ref.starts_with(start))
 }

@@ -11,7 +11,7 @@ pub use error::Error;
 pub use index::{Contents, Entries, Index, Source};
 pub use keys::KeyMatch;
 pub use runs::deployments::{is_deploying_job, is_deployment};
-pub use runs::filter::{RunFilter, pull_request_in_ref, pull_request_number};
+pub use runs::filter::{RunFilter, pull_request_number};
 pub use runs::hosts::{has_unknown_hosts, own_attempts};
 pub use runs::query::{Condition, Limit, Repos, RunQuery, RunSearch};
 pub use runs::term::Term;

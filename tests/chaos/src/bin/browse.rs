@@ -17,8 +17,8 @@ enum Task {
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         lines: u64,
     },
-    /// Save a picture of a failed run as PNG.
-    Screenshot { file: PathBuf },
+    /// Save the manual's pictures in a folder.
+    Screenshot { folder: PathBuf },
     /// Take two teams through the pages, with a new Gitea that is running.
     Teams {
         /// Gitea's URL, on 127.0.0.1.
@@ -40,7 +40,7 @@ enum Task {
 async fn main() {
     match Task::parse() {
         Task::Bench { runs, lines } => Box::pin(bench::run(runs, lines)).await,
-        Task::Screenshot { file } => Box::pin(picture::take(&file)).await,
+        Task::Screenshot { folder } => Box::pin(picture::take(&folder)).await,
         Task::Teams { gitea, administrator, pictures, renewal_seconds } => {
             Box::pin(teams::run(teams::Gitea::new(gitea, administrator), pictures, renewal_seconds)).await;
         }

@@ -1,4 +1,4 @@
-//! Takes the README's picture of a run.
+//! Takes the pictures of the README and the manual.
 
 use std::path::Path;
 
@@ -7,10 +7,14 @@ use fixtures::GitServer;
 use super::{Site, Webhook, run_of};
 use crate::push::register;
 
+const WIDTH: u32 = 1200;
 const MAX_BYTES: u64 = 150_000;
 
-pub async fn take(path: &Path) {
+pub async fn take(folder: &Path) {
     let site = Site::start().await;
+    site.sign_in(0, "/").await;
+    save(&site, "#checklist", &folder.join("set-up.png")).await;
+
     let git = GitServer::start(include_str!("../../../browser/picture/ci.yml")).unwrap();
     register(&site.cluster, &git).await;
     // With a green default branch, the page can say whose failure it is.
@@ -26,10 +30,15 @@ pub async fn take(path: &Path) {
     assert_eq!(site.cluster.finished(0, &run).await["outcome"], "failed");
     site.sign_in(0, &format!("/runs/{run}")).await;
     site.browser.wait("all('.cause').length == 1").await;
+    save(&site, "#jobs > .card", &folder.join("run.png")).await;
+}
+
+/// Saves the page down to the end of the element that `last` selects.
+async fn save(site: &Site, last: &str, path: &Path) {
     site.browser.prefer("light").await;
-    let height =
-        site.browser.eval("Math.ceil(one('#jobs > .card').getBoundingClientRect().bottom) + 14").await;
-    site.browser.resize((1200, height.as_u64().unwrap() as u32)).await;
+    site.browser.resize((WIDTH, WIDTH)).await;
+    let height = site.browser.eval(&format!("Math.ceil(one('{last}').getBoundingClientRect().bottom) + 14")).await;
+    site.browser.resize((WIDTH, height.as_u64().unwrap() as u32)).await;
     site.browser.screenshot(path).await;
     let bytes = path.metadata().unwrap().len();
     assert!(bytes < MAX_BYTES, "{} has {bytes} bytes; the limit is {MAX_BYTES}", path.display());

@@ -48,7 +48,8 @@ pub(super) fn build(state: &ClusterState, repo: RepoId, commit: &str, base_url: 
         text += &section;
     }
 
-    let numbers = BTreeSet::from_iter(checks.iter().filter_map(|work| pull_request_number(&work.git_ref)));
+    let numbers =
+        BTreeSet::from_iter(checks.iter().filter_map(|work| domain::pull_request_in_ref(&work.git_ref)));
     let comment = |pull_request| FailureComment {
         pull_request,
         commit: commit.to_owned(),
@@ -57,9 +58,4 @@ pub(super) fn build(state: &ClusterState, repo: RepoId, commit: &str, base_url: 
         is_news: failed.iter().any(|work| work.result != domain::StatusResult::Cancelled),
     };
     numbers.into_iter().map(comment).collect()
-}
-
-fn pull_request_number(git_ref: &str) -> Option<u64> {
-    let rest = git_ref.strip_prefix("refs/pull/").or_else(|| git_ref.strip_prefix("refs/merge-requests/"))?;
-    rest.split('/').next()?.parse().ok()
 }

@@ -69,6 +69,17 @@ impl Platform for GitLab {
         Box::pin(groups(api))
     }
 
+    fn has_owner<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, name: &'a str) -> ApiFuture<'a, bool> {
+        Box::pin(async move {
+            let name = encode_segment(name);
+            if api.exists(purpose, &format!("/groups/{name}?with_projects=false")).await? {
+                return Ok(true);
+            }
+            let users: Vec<Value> = api.json(Call::get(purpose, &format!("/users?username={name}"))).await?;
+            Ok(!users.is_empty())
+        })
+    }
+
     fn own_repos<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str) -> ApiFuture<'a, Vec<ForgeRepo>> {
         Box::pin(own_projects(api, purpose))
     }

@@ -3,6 +3,9 @@
 
 use domain::{Annotation, AnnotationLevel};
 
+/// Begins the name of each file in which Troupe gives a reused step its problem matchers back.
+pub const OWN_MATCHER_FILE: &str = "troupe-matcher-";
+
 /// Maximum length of an annotation's message. `MAX_NAME_CHARS` limits its title and file name.
 pub(super) const MAX_MESSAGE_CHARS: usize = 4096;
 const MAX_NAME_CHARS: usize = 255;

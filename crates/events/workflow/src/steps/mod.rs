@@ -37,4 +37,4 @@ pub use order_result::{BuiltInResult, EnvironmentFiles, OrderResult, PostState};
 pub use prepare::is_logged_evaluated;
 pub use programs::input_variable;
 pub use report::{JobResult, StepNotice};
-pub use sequencer::StepSequencer;
+pub use sequencer::{POST_HEADING, StepSequencer};

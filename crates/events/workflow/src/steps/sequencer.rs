@@ -26,6 +26,9 @@ use super::report::{Annotations, JobResult, StepNotice};
 use crate::expression::Environment;
 use crate::setup::{Obstacle, SetupScope};
 
+/// Begins the message before the output of a post-job hook.
+pub const POST_HEADING: &str = "post-job part of ";
+
 /// The running order, and the state needed to process its result.
 #[derive(Debug, Clone)]
 pub(super) struct ActiveOrder {
@@ -348,7 +351,7 @@ impl StepSequencer {
             Some((step, Ok((invocation, work)))) => {
                 // A built-in action says for itself what it does.
                 if invocation.is_some() {
-                    self.log_message(step, &format!("post-job part of {}", self.describe_step(step)));
+                    self.log_message(step, &format!("{POST_HEADING}{}", self.describe_step(step)));
                 }
 
                 let limit_ms = invocation.as_ref().map_or(0, |invocation| invocation.limit_ms);

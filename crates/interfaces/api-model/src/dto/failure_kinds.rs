@@ -42,6 +42,9 @@ impl FailureKindView {
         let failure = if let BaseOutcome::Failed(failure) = &evidence.base { Some(failure) } else { None };
         let mut missing = None;
         let (name, mut description) = match evidence.kind() {
+            FailureKind::New if evidence.base == BaseOutcome::NoWorkflow => {
+                ("new", "new: this change has added the workflow".to_owned())
+            }
             FailureKind::New => ("new", format!("new: it did not fail on {base}")),
             FailureKind::AlsoOnBase => {
                 let details = failure.map(|failure| {

@@ -147,7 +147,7 @@ pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, W
 pub use times::*;
 pub use usage::{ResourceUseView, SizeAdvice, UsageRow, UsageView};
 pub use verdicts::{VerdictGapView, VerdictRunView, VerdictView, WorkflowResultView};
-pub use waste::{FailingScheduleView, TwinBuildsView, WaitingHourView, WasteView};
+pub use waste::{FailingScheduleView, TwinBuildsView, UsageDayView, WaitingHourView, WasteView};
 pub use why::{ExplanationView, NodeSample, OrderView, PlanView, RejectionView, WhyView};
 pub use workflow_policies::{WorkflowLimits, WorkflowPolicyReply, WorkflowPolicyView};
 pub use workflows::{InputView, ScheduleView, WorkflowView};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_state::{ClusterState, WaitExplainer};
-use domain::{JobId, PinnedAction, Run, RunId, Timestamp};
+use cluster_state::{ClusterState, HoldReason, WaitExplainer};
+use domain::{JobId, JobState, PinnedAction, Run, RunId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -206,6 +206,9 @@ pub struct RunView {
     /// True if the run waits for approval, because its commits come from someone who may not push.
     #[serde(default)]
     pub needs_approval: bool,
+    /// True if a job of the run waits for a reviewer's approval.
+    #[serde(default)]
+    pub needs_review: bool,
     /// Who approved the run.
     #[serde(default)]
     pub approved_by: Option<String>,
@@ -288,6 +291,10 @@ impl RunView {
             paused_at: pause.and_then(|pause| time(pause.at)),
             paused_by: pause.map(|pause| pause.sender.clone()),
             needs_approval: state.unapproved.contains(&id),
+            needs_review: run.outcome.is_none()
+                && state.jobs_of(id).any(|(id, job)| {
+                    job.state == JobState::Held && state.hold_reason(id) == Some(HoldReason::Review)
+                }),
             approved_by: state.approved.get(&id).map(ToString::to_string),
             warnings: state
                 .warnings

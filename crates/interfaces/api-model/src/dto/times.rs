@@ -77,7 +77,7 @@ impl SetupView {
             (Some(why), _) => format!("The set-up was not reused: {why}."),
             // Only a warm-up has no number.
             (None, Some(0)) => format!("The set-up was reused from the base branch, {result}."),
-            (None, Some(number)) => format!("The set-up was reused from run #{number}, {result}."),
+            (None, Some(_)) => format!("The set-up was reused from an earlier run, {result}."),
             (None, None) => format!("Reusing the set-up would save about {time}."),
         }
     }

@@ -14,6 +14,9 @@ pub struct WasteView {
     pub built_twice: Vec<TwinBuildsView>,
     /// The hours of the day in which people's runs waited in the queue; the longest wait first.
     pub waiting_hours: Vec<WaitingHourView>,
+    /// What the same runs have cost on each day; the oldest day first.
+    #[serde(default)]
+    pub days: Vec<UsageDayView>,
     /// If there are too many runs, the time of the oldest one that counts; otherwise null.
     pub cut_at: Option<u64>,
     /// Why some runs could not be read; otherwise null.
@@ -59,6 +62,19 @@ pub struct WaitingHourView {
     pub runs: usize,
     /// How long they had a job in the queue, in seconds.
     pub waiting_seconds: u64,
+}
+
+/// The sums of the attempts that ended on one day.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct UsageDayView {
+    /// The day in UTC, as `2026-03-31`.
+    pub day: String,
+    /// Machine time in seconds.
+    pub machine_seconds: u64,
+    /// Number of attempts that succeeded.
+    pub succeeded: u64,
+    /// Number of attempts that failed, timed out or were lost.
+    pub failed: u64,
 }
 
 impl WasteView {

@@ -43,7 +43,7 @@ impl History<'_> {
             BaseOutcome::Failed(BaseFailure { since, may_be_older, .. }) => {
                 Some(BaseResultView { branch, failing_since: Some(since), may_be_older })
             }
-            BaseOutcome::Missing(_) => None,
+            BaseOutcome::NoWorkflow | BaseOutcome::Missing(_) => None,
         };
     }
 
@@ -89,6 +89,9 @@ impl History<'_> {
 
     /// `on_commit` returns None for a commit whose runs say nothing. Only commits before the base commit may do so.
     fn compare_with_base(&self, on_commit: impl Fn(&BaseCommit<'_>) -> Option<BaseOutcome>) -> BaseOutcome {
+        if self.is_added_workflow {
+            return BaseOutcome::NoWorkflow;
+        }
         if self.base_commit.is_none() {
             return BaseOutcome::Missing(MissingEvidence::BaseCommit);
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster_state::{RUNS_IN_MEMORY, TestOutcomes, TestedCode, WorkResult};
 use domain::{Attempt, AttemptId, ContactResult, Flake, JobId, Outcome, Run, StatusResult};
 use futures::future::join_all;
+use git::Mirrors;
 use replication::ClusterStorage;
 use tokio::time::timeout;
 
@@ -100,6 +101,8 @@ pub(super) struct History<'a> {
     pub(super) base_commit: Option<&'a str>,
     /// See [`Base::removed_result`].
     pub(super) removed_result: Option<StatusResult>,
+    /// See [`Self::find_added_workflow`].
+    pub(super) is_added_workflow: bool,
     /// The base commit and those before it. Empty if it has no run.
     pub(super) from_base_commit: Vec<BaseCommit<'a>>,
     /// The commits of the base branch that were built before this run, newest first.
@@ -180,12 +183,27 @@ impl<'a> History<'a> {
             has_lost_access,
             base_commit,
             removed_result: base.removed_result,
+            is_added_workflow: false,
             from_base_commit,
             before_run,
             repeated: groups_that_may_show_flakes(by_code.into_values()),
             outcomes: BTreeMap::new(),
             flakes: Vec::new(),
         }
+    }
+
+    /// Asks this node's mirror whether the change has added the workflow's file. Without an answer, it has not.
+    pub(super) async fn find_added_workflow(&mut self, mirrors: &Mirrors) {
+        let run = self.own.run;
+        let event = &run.event;
+        let is_on_base = event.git_ref == event.compared_ref();
+        let before = if is_on_base { Some(event.before.as_str()) } else { event.base_commit() };
+        let before = before.filter(|commit| !commit.is_empty() && self.from_base_commit.is_empty());
+        let Some((repo, before)) = run.repo.zip(before) else { return };
+
+        let read = |commit| timeout(TIMEOUT, mirrors.read_file(repo, commit, &run.path));
+        self.is_added_workflow = matches!(read(before).await, Ok(Ok(None)))
+            && matches!(read(&event.commit).await, Ok(Ok(Some(_))));
     }
 
     /// Fills in `outcomes` and `flakes`, as far as the results can be read in time.

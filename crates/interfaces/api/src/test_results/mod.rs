@@ -97,6 +97,7 @@ async fn classify(
     // The search has its own timeout, after which it still returns the runs in memory.
     let others = queries.runs(api).runs_to_compare(id.job.run, run).await;
     let mut history = History::select(own, &base, &others);
+    history.find_added_workflow(&api.mirrors).await;
     if !tests.is_empty() {
         history.read_outcomes(&others.queries.storage(api)).await;
     }

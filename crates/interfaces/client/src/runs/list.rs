@@ -171,12 +171,21 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
     args.suggest_workflows(!args.wants_latest_attempts() && list.raw_page()?.items.is_empty());
     if !json && !std::io::stdout().is_terminal() {
         // Scripts wait while the table says `open`, so it cannot say this itself.
-        let failing = Vec::from_iter(list.parse()?.items.iter().filter(|run| run.failing).map(label));
-        if !failing.is_empty() {
-            output::notice(&format!("open, but already failing: {}", failing.join(", ")));
-        }
+        let runs = list.parse()?.items;
+        note_open_runs("already failing", runs.iter().filter(|run| run.failing));
+        note_open_runs(
+            "waiting for approval",
+            runs.iter().filter(|run| run.needs_approval || run.needs_review),
+        );
     }
     Ok(0)
+}
+
+fn note_open_runs<'a>(state: &str, runs: impl Iterator<Item = &'a RunView>) {
+    let names = Vec::from_iter(runs.map(label));
+    if !names.is_empty() {
+        output::notice(&format!("open, but {state}: {}", names.join(", ")));
+    }
 }
 
 /// Says nothing if the edition cannot be read, because the list does not depend on that.

@@ -5,6 +5,8 @@ pub(super) mod sandbox;
 
 use api::Answer;
 use api::artifact_files::{ArtifactFiles, Folder, Ticket, is_zip};
+use api::dto::RunArtifactView;
+use api::query::RunQueries;
 use common::size;
 use common::text::count;
 use domain::AttemptId;
@@ -42,6 +44,14 @@ fn encode_path(path: &str) -> String {
 
 pub(super) fn title(artifact: &str) -> &str {
     if artifact.is_empty() { "Kept files" } else { artifact }
+}
+
+/// Returns the address of an artifact's `index.html`. None if it has none, or cannot be read.
+pub(super) async fn report_url(visit: &Visit, queries: &RunQueries, one: &RunArtifactView) -> Option<String> {
+    let attempt = one.attempt.parse().ok()?;
+    let files = ArtifactFiles::open(&visit.api, &queries.runs(&visit.api), attempt, &one.name).await.ok()?;
+    let report = files.list("", "").await.ok()??.report?;
+    Some(Location { attempt, artifact: &one.name, path: "" }.child_url(&report, None))
 }
 
 /// Lists a folder, or leads to a file. `rest` is `JOB/ATTEMPT/PATH`.

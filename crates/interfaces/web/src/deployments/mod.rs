@@ -69,8 +69,8 @@ fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
     html! {
         a.name href={ "/jobs/" (one.job) } { (title(one)) }
         div.muted {
-            (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) } " · #" (one.run_number)
-            @if !one.name.eq_ignore_ascii_case(&one.environment) { " " (shorten(&one.name, 40)) }
+            (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) }
+            @if !one.name.eq_ignore_ascii_case(&one.environment) { " · " (shorten(&one.name, 40)) }
             @if !one.sender.is_empty() { " · " @if one.rollback.is_some() { "rollback " } "by " (one.sender) }
             @if let Some(rollback) = one.rollback.as_ref().filter(|it| !it.reason.is_empty()) { ": “" (rollback.reason) "”" }
             @if let Some(name) = &one.approved_by { " · approved by " (name) }

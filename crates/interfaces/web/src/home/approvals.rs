@@ -45,7 +45,7 @@ async fn warnings(visit: &Visit, queries: &RunQueries, id: JobId) -> Result<Mark
     }
     Ok(html! {
         @if let Some(worst) = checks.first() { div.error[worst.is_serious] { (capitalized(&worst.message)) "." } }
-        @if let Some(later) = later { div.error { "This may go back to older code: the later run #" (later.run_number) " is deployed." } }
+        @if let Some(later) = later { div.error { "This may go back to older code: the later commit " code { (short_commit(&later.commit)) } " is deployed." } }
     })
 }
 

@@ -54,12 +54,12 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let new_hosts = crate::network_record::new_hosts_notice(visit, queries, id).await;
     let (failures, summaries, artifacts) =
         futures::join!(page.failures(), page.summaries(), page.artifacts());
-    let (artifact_count, artifacts) = artifacts?;
+    let artifacts = artifacts?;
 
     let body = html! {
         div.run-top {
             div { (page.heading()) (page.origin()) }
-            div.actions { (actions::run_buttons(visit, queries, id, run)) }
+            div.actions { (artifacts.report_button) (actions::run_buttons(visit, queries, id, run)) }
             div #attempts { (page.attempts()) }
             div #notices { (page.notices()) }
             div #failures { (failures?) }
@@ -70,10 +70,10 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         (tabs::panels([
             html! { (page.job_list()) div #annotations { (page.annotations()) } div #summaries { (summaries) } },
             page.tests(),
-            artifacts,
+            artifacts.table,
             page.times(),
             html! { (page.facts()) (page.actions_used()) },
-        ], artifact_count))
+        ], artifacts.count))
     };
 
     let title = format!("{} · {}", run_status(queries, id, run).label(), run_label(queries, id, run));

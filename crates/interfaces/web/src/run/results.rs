@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use api::Problem;
-use api::dto::AnnotationView;
+use api::dto::{AnnotationView, RunArtifactView};
 use api::operations::artifacts::ListRunArtifacts;
 use common::size;
 use common::text::count;
@@ -27,8 +27,18 @@ const MAX_ANNOTATIONS: usize = 100;
 /// Limits the total size and the number of job summaries on a page. Further summaries are shown as links.
 const MAX_SUMMARY_BYTES: u64 = 256 * 1024;
 const MAX_SUMMARY_JOBS: usize = 20;
-/// How long the page waits for a summary, whose node may be unreachable.
-const SUMMARY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the page waits for a summary or an artifact's list of files, whose node may be unreachable.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The page looks for a report in this many artifacts, and only in small ones. An artifact's own page looks in any.
+const MAX_REPORTS: usize = 10;
+const MAX_REPORT_FILES: u64 = 5000;
+
+pub(super) struct Artifacts {
+    pub(super) count: usize,
+    pub(super) table: Markup,
+    /// Opens the run's report, or leads to the table if there are several.
+    pub(super) report_button: Markup,
+}
 
 impl RunPage<'_> {
     pub(super) fn annotations(&self) -> Markup {
@@ -36,7 +46,12 @@ impl RunPage<'_> {
         let mut all = Vec::<Vec<&AnnotationView>>::new();
         let mut known = BTreeMap::new();
         // The list of jobs has the links to environments.
-        for one in self.view.annotations.iter().filter(|one| !is_environment_link(one)) {
+        for one in self
+            .view
+            .annotations
+            .iter()
+            .filter(|one| !Annotation::is_environment_url(&one.title, &one.message))
+        {
             let key = (&one.level, &one.title, &one.message, &one.file, one.line, one.column);
             let index = *known.entry(key).or_insert(all.len());
             match all.get_mut(index) {
@@ -104,7 +119,7 @@ impl RunPage<'_> {
 
     async fn summary(&self, id: JobId, job: &Job, files: Vec<&Artifact>, fits: bool) -> Markup {
         let body = if fits || self.visit.query("summary") == id.index.to_string() {
-            let rendered = tokio::time::timeout(SUMMARY_TIMEOUT, self.render(files)).await;
+            let rendered = tokio::time::timeout(READ_TIMEOUT, self.render(files)).await;
             let rendered = rendered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             rendered.unwrap_or_else(|error| html! { p.empty { "Cannot read this summary: " (error) } })
         } else {
@@ -131,15 +146,32 @@ impl RunPage<'_> {
         storage::traced::blocking(render).await
     }
 
-    /// Returns their number too.
-    pub(super) async fn artifacts(&self) -> Result<(usize, Markup), Problem> {
+    /// Returns the address of each artifact's report. The page of an open run is drawn too often for that.
+    async fn find_reports(&self, all: &[RunArtifactView]) -> Vec<Option<String>> {
+        let find = async |one: &RunArtifactView| {
+            if self.run.outcome.is_none() || one.files > MAX_REPORT_FILES {
+                return None;
+            }
+            tokio::time::timeout(READ_TIMEOUT, artifact::report_url(self.visit, self.queries, one))
+                .await
+                .ok()?
+        };
+        join_all(Vec::from_iter(all.iter().take(MAX_REPORTS).map(|one| find(one)))).await
+    }
+
+    pub(super) async fn artifacts(&self) -> Result<Artifacts, Problem> {
         let all = self.visit.get(ListRunArtifacts { run: self.id.to_string() }).await?;
         let may_delete = self.run.outcome.is_some() && self.queries.has_right_for_run(Right::Admin, self.id);
+        let reports = self.find_reports(&all.items).await;
+
         let rows = html! {
-            @for one in &all.items {
+            @for (index, one) in all.items.iter().enumerate() {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
                 tr {
-                    td { a href=(url(&format!("/artifacts/{}", one.attempt), [("name", one.name.as_str())])) { (artifact::title(&one.name)) } }
+                    td {
+                        a href=(url(&format!("/artifacts/{}", one.attempt), [("name", one.name.as_str())])) { (artifact::title(&one.name)) }
+                        @if let Some(Some(report)) = reports.get(index) { " · " a href=(report) { "Open report" } }
+                    }
                     td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) " · " a href=(href) { "Download" } }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
                     td {
@@ -153,10 +185,14 @@ impl RunPage<'_> {
         };
 
         let columns = ["Name", "Job", "Files", "Size", "Expires", "Actions"];
-        Ok((
-            all.items.len(),
-            html! { div.card { (table("Artifacts", &columns, "No job has uploaded an artifact.", rows)) } },
-        ))
+        let table =
+            html! { div.card { (table("Artifacts", &columns, "No job has uploaded an artifact.", rows)) } };
+        let report_button = match Vec::from_iter(reports.iter().flatten())[..] {
+            [] => html! {},
+            [only] => html! { a.button href=(only) { "Open report" } },
+            _ => html! { a.button href={ "#" (super::tabs::ARTIFACTS) } { "Reports" } },
+        };
+        Ok(Artifacts { count: all.items.len(), table, report_button })
     }
 
     pub(super) fn tests(&self) -> Markup {
@@ -172,9 +208,4 @@ impl RunPage<'_> {
         let rows = html! { @for action in &self.view.actions { tr { td { (action.uses) } td { code { (action.commit) } } } } };
         html! { @if !self.view.actions.is_empty() { (table_card("Actions used", &["Action", "Commit"], "", rows)) } }
     }
-}
-
-fn is_environment_link(annotation: &AnnotationView) -> bool {
-    let is_link = annotation.message.starts_with("https://") || annotation.message.starts_with("http://");
-    annotation.title == Annotation::ENVIRONMENT_URL_TITLE && is_link
 }

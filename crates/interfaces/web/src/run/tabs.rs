@@ -3,7 +3,7 @@
 use domain::RunId;
 use maud::{Markup, html};
 
-const ARTIFACTS: &str = "artifacts";
+pub(super) const ARTIFACTS: &str = "artifacts";
 
 /// The id and the title of each tab.
 const TABS: [(&str, &str); 5] = [

@@ -243,5 +243,8 @@ pub(crate) fn summary(kind: &Kind, values: &Values) -> String {
         .map(|field| (field.label, field_text(field, values, ", ")))
         .filter(|(_, text)| !text.is_empty());
     let parts = Vec::from_iter(set.map(|(label, text)| format!("{label}: {text}")));
-    if parts.is_empty() { "Nothing is set.".to_owned() } else { parts.join(" · ") }
+    if parts.is_empty() {
+        return format!("Not set: {}", Vec::from_iter(kind.fields().map(|field| field.label)).join(" · "));
+    }
+    parts.join(" · ")
 }

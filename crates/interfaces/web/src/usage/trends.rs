@@ -1,9 +1,9 @@
-//! Plots usage by month, and waiting by the hour of the day.
+//! Plots usage by day or by month, and waiting by the hour of the day.
 
 use std::collections::BTreeSet;
 
-use api::dto::{UsageRow, WaitingHourView, WasteView};
-use chrono::{DateTime, Months};
+use api::dto::{UsageDayView, UsageRow, WaitingHourView, WasteView};
+use chrono::{DateTime, Datelike as _, Days, NaiveDate};
 use common::duration;
 use common::text::{count, relative};
 use maud::{Markup, html};
@@ -11,18 +11,26 @@ use maud::{Markup, html};
 use crate::html::Status;
 use crate::html::chart::{Chart, Column, Scale};
 use crate::html::widgets::{card, empty};
-use crate::visit::Visit;
 
-const MONTHS: u32 = 12;
+const RECENT_DAYS: u64 = 30;
+
+/// The sums of a day or a month.
+#[derive(Default)]
+struct Bar {
+    name: String,
+    machine_seconds: u64,
+    succeeded: u64,
+    failed: u64,
+}
 
 pub(super) fn seconds(seconds: u64) -> String {
     duration::format(seconds.saturating_mul(1000))
 }
 
 /// In tenths of a percent. None if no attempt is known to have succeeded or failed.
-pub(super) fn failure_rate(row: &UsageRow) -> Option<u64> {
-    let decided = row.failed + row.succeeded;
-    (row.failed * 1000 + decided / 2).checked_div(decided)
+pub(super) fn failure_rate(failed: u64, succeeded: u64) -> Option<u64> {
+    let decided = failed + succeeded;
+    (failed * 1000 + decided / 2).checked_div(decided)
 }
 
 pub(super) fn percent(tenths: u64) -> String {
@@ -56,51 +64,86 @@ pub(super) fn periods<'a>(totals: &'a [UsageRow], chosen: &'a str) -> Vec<&'a st
     all.into_iter().rev().filter(|period| !period.is_empty()).collect()
 }
 
-pub(super) fn cards(visit: &Visit, totals: &[UsageRow], waits: Option<&WasteView>) -> Markup {
-    let by_month = |status, value, unit, scale| by_month(visit.now, totals, status, value, unit, scale);
+/// `period` is a year, a month, or empty for the last days.
+pub(super) fn cards(now: u64, period: &str, totals: &[UsageRow], waste: &WasteView) -> Markup {
+    let period = period.trim();
+    let (step, bars, scope) = match period.parse() {
+        Ok(year) => ("month", months(year, totals), String::new()),
+        Err(_) => ("day", days(now, period, waste), describe_cut(now, waste)),
+    };
+    let sum = |part: fn(&Bar) -> u64| bars.iter().map(part).fold(0, u64::saturating_add);
+    let Some(rate) = failure_rate(sum(|bar| bar.failed), sum(|bar| bar.succeeded)) else { return html! {} };
+
+    let chart = |caption: String, status, value: fn(&Bar) -> u64, unit: fn(u64) -> String, scale| {
+        let column = |bar| Column {
+            parts: vec![(status, value(bar))],
+            tooltip: format!("{}: {}", bar.name, unit(value(bar))),
+        };
+        let [since, until] = [bars.first(), bars.last()].map(|bar| bar.map_or("", |bar| &bar.name));
+        Chart {
+            caption: &(caption + &scope),
+            since,
+            until,
+            unit,
+            scale,
+            columns: &Vec::from_iter(bars.iter().map(column)),
+        }
+        .draw()
+    };
+    let time = format!("{} in all.", seconds(sum(|bar| bar.machine_seconds)));
+    let failures = format!("{} of all attempts have failed.", percent(rate));
+    let own_rate = |bar: &Bar| failure_rate(bar.failed, bar.succeeded).unwrap_or(0);
+
     html! {
-        @if !totals.is_empty() {
-            div.columns {
-                @if let Some(waits) = waits { (card("Waiting by hour (UTC)", by_hour(visit.now, waits))) }
-                (card("Machine time by month", by_month(Status::Running, |row| Some(row.machine_seconds), seconds, Scale::Time(1))))
-                (card("Failure rate by month", by_month(Status::Failed, failure_rate, percent, Scale::Fixed(1000))))
-            }
+        div.columns {
+            (card(&format!("Machine time by {step}"), chart(time, Status::Running, |bar| bar.machine_seconds, seconds, Scale::Time(1))))
+            (card(&format!("Failure rate by {step}"), chart(failures, Status::Failed, own_rate, percent, Scale::Fixed(1000))))
+            (card("Waiting by hour (UTC)", by_hour(now, waste)))
         }
     }
 }
 
-fn by_month(
-    now: u64,
-    totals: &[UsageRow],
-    status: Status,
-    value: fn(&UsageRow) -> Option<u64>,
-    unit: fn(u64) -> String,
-    scale: Scale,
-) -> Markup {
-    let today = DateTime::from_timestamp_millis(now as i64).unwrap_or_default();
-    let month = |ago| (today - Months::new(ago)).format("%Y-%m").to_string();
-    let value_at = |ago| totals.iter().find(|total| total.month == month(ago)).and_then(value);
-    let words = |ago| value_at(ago).map_or_else(|| "no figure".to_owned(), unit);
-    let column = |ago| Column {
-        parts: vec![(status, value_at(ago).unwrap_or(0))],
-        tooltip: format!("{}: {}", month(ago), words(ago)),
+fn months(year: u16, totals: &[UsageRow]) -> Vec<Bar> {
+    let bar = |month| {
+        let name = format!("{year}-{month:02}");
+        match totals.iter().find(|total| total.month == name) {
+            Some(&UsageRow { machine_seconds, succeeded, failed, .. }) => {
+                Bar { name, machine_seconds, succeeded, failed }
+            }
+            None => Bar { name, ..Bar::default() },
+        }
     };
-    Chart {
-        caption: &format!("This month so far: {}. Last month: {}.", words(0), words(1)),
-        since: &month(MONTHS - 1),
-        until: &month(0),
-        unit,
-        scale,
-        columns: &Vec::from_iter((0..MONTHS).rev().map(column)),
-    }
-    .draw()
+    (1..=12).map(bar).collect()
+}
+
+fn days(now: u64, month: &str, waste: &WasteView) -> Vec<Bar> {
+    let today = DateTime::from_timestamp_millis(now as i64).unwrap_or_default().date_naive();
+    let (first, count) = match format!("{month}-01").parse::<NaiveDate>() {
+        Ok(first) => (first, first.num_days_in_month().into()),
+        Err(_) => (today - Days::new(RECENT_DAYS - 1), RECENT_DAYS),
+    };
+
+    let bar = |day: NaiveDate| {
+        let name = day.to_string();
+        match waste.days.iter().find(|one| one.day == name) {
+            Some(&UsageDayView { machine_seconds, succeeded, failed, .. }) => {
+                Bar { name, machine_seconds, succeeded, failed }
+            }
+            None => Bar { name, ..Bar::default() },
+        }
+    };
+    first.iter_days().take(count as usize).map(bar).collect()
+}
+
+fn describe_cut(now: u64, waste: &WasteView) -> String {
+    waste
+        .cut_at
+        .map(|at| format!(" The oldest run that counts began {}.", relative(at, now)))
+        .unwrap_or_default()
 }
 
 fn by_hour(now: u64, waits: &WasteView) -> Markup {
-    let scope = waits
-        .cut_at
-        .map(|at| format!(" The oldest run that counts began {}.", relative(at, now)))
-        .unwrap_or_default();
+    let scope = describe_cut(now, waits);
     let mean = |hour: &WaitingHourView| hour.waiting_seconds / hour.runs.max(1) as u64;
     let Some(worst) = waits.waiting_hours.iter().max_by_key(|hour| mean(hour)) else {
         return empty(&format!("Nobody's job has waited long for a node.{scope}"));

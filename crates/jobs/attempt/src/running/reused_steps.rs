@@ -1,6 +1,7 @@
 //! The node's part in the steps of a set-up that a snapshot replaces.
 
 use workflow::steps::StepOrder;
+use workflow::steps::commands::OWN_MATCHER_FILE;
 
 use crate::builtin::error::StepError;
 use crate::machine::Machine;
@@ -42,7 +43,7 @@ impl ReusedOrder {
             ctx.output.write_line(notice).await;
         }
         for (index, json) in self.matchers.into_iter().enumerate() {
-            let name = format!("matcher-{}-{index}.json", ctx.order);
+            let name = format!("{OWN_MATCHER_FILE}{}-{index}.json", ctx.order);
             let path =
                 machine.write_private(name, json, FileOwner::Node).await.map_err(StepError::Matcher)?;
             ctx.output.write_line(&format!("::add-matcher::{path}")).await;

@@ -52,6 +52,12 @@ pub struct Annotation {
 impl Annotation {
     /// The title of the notice whose message is the job's `environment.url`.
     pub const ENVIRONMENT_URL_TITLE: &str = "Environment";
+
+    #[must_use]
+    pub fn is_environment_url(title: &str, message: &str) -> bool {
+        title == Self::ENVIRONMENT_URL_TITLE
+            && (message.starts_with("https://") || message.starts_with("http://"))
+    }
 }
 
 impl Attempt {
@@ -69,9 +75,8 @@ impl Attempt {
     /// Returns the job's `environment.url`, if it is a web address.
     #[must_use]
     pub fn environment_url(&self) -> Option<&str> {
-        let url =
-            &self.annotations.iter().rfind(|one| one.title == Annotation::ENVIRONMENT_URL_TITLE)?.message;
-        (url.starts_with("https://") || url.starts_with("http://")).then_some(url)
+        let notice = self.annotations.iter().rfind(|one| one.title == Annotation::ENVIRONMENT_URL_TITLE)?;
+        Annotation::is_environment_url(&notice.title, &notice.message).then_some(&notice.message)
     }
 
     /// Removes what the record quotes of its log, and the hosts that it has contacted.

@@ -116,15 +116,7 @@ pub fn pull_request_number(run: &Run) -> Option<u64> {
     run.event
         .pull_request()
         .map(|pull_request| pull_request.number)
-        .or_else(|| pull_request_in_ref(&run.event.git_ref))
-}
-
-/// Returns the number in a pull request's own ref.
-#[must_use]
-pub fn pull_request_in_ref(git_ref: &str) -> Option<u64> {
-    let starts = ["refs/pull/", "refs/merge-requests/", "refs/pull-requests/"];
-    let rest = starts.iter().find_map(|start| git_ref.strip_prefix(start))?;
-    rest.split('/').next()?.parse().ok().filter(|number| *number > 0)
+        .or_else(|| domain::pull_request_in_ref(&run.event.git_ref))
 }
 
 pub(super) fn pull_request_branch(run: &Run) -> &str {

@@ -55,12 +55,7 @@ impl Candidate<'_> {
         let fresh = self.count_beyond(&[&kept[..], &[source(removed)]].concat()).await?;
 
         let reason = rollback.rollback.as_ref().map(|one| one.reason.clone()).unwrap_or_default();
-        Ok((new > fresh).then(|| Warning::BringsBack {
-            has_newer: fresh > 0,
-            commits: new - fresh,
-            run_number: rollback.run_number,
-            reason,
-        }))
+        Ok((new > fresh).then(|| Warning::BringsBack { has_newer: fresh > 0, commits: new - fresh, reason }))
     }
 
     async fn adds(&self, other: &DeploymentView) -> Result<bool, Error> {

@@ -15,7 +15,7 @@ pub(super) enum Warning {
     ChecksFailed(BTreeSet<String>),
     GoesBack { environment: String, removed: u64 },
     Diverges { environment: String, removed: u64 },
-    BringsBack { has_newer: bool, commits: u64, run_number: u64, reason: String },
+    BringsBack { has_newer: bool, commits: u64, reason: String },
     LeftBranch(String),
     NoApprover,
     HasRejectedCommit { commit: String, why: String },
@@ -53,10 +53,10 @@ impl Warning {
                     commits(removed)
                 ),
             ),
-            Self::BringsBack { commits: number, run_number, reason, .. } => {
+            Self::BringsBack { commits: number, reason, .. } => {
                 let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
                 let removed = commits(number);
-                ("brings_back", format!("this brings back {removed} that the rollback in run #{run_number} has removed{reason}"))
+                ("brings_back", format!("this brings back {removed} that a rollback has removed{reason}"))
             }
             Self::LeftBranch(branch) => ("left_branch", format!("this commit is no longer on the branch {branch}")),
             Self::NoApprover => ("no_approver", NO_APPROVER.to_owned()),

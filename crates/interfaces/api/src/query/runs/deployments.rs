@@ -261,7 +261,7 @@ impl RunQueries {
             let reason =
                 by.rollback.as_ref().map(|rollback| &rollback.reason).filter(|reason| !reason.is_empty());
             let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-            return fate("rolled_back", format!("{sender} has rolled it back in run #{}{reason}", by.number));
+            return fate("rolled_back", format!("{sender} has rolled it back{reason}"));
         }
 
         let has_overtaken = |other: &&&Deployment<'_>| {
@@ -275,7 +275,7 @@ impl RunQueries {
             .filter(has_overtaken)
             .min_by_key(|other| other.end())
             .filter(|_| one.job.attempts == 0)?;
-        fate("overtaken", format!("the later run #{} was deployed while it waited", by.run.number))
+        fate("overtaken", format!("the later commit {:.7} was deployed while it waited", by.run.event.commit))
     }
 
     fn environment_states(

@@ -85,6 +85,10 @@ impl RunQueries {
         self.state.github_run_attempt(id)
     }
 
+    pub fn has_failed_only_by_flakes(&self, id: RunId) -> bool {
+        self.state.has_failed_only_by_flakes(id)
+    }
+
     /// Returns whether an open run can no longer succeed.
     pub fn is_failing(&self, id: RunId) -> bool {
         self.state.is_failing(id)

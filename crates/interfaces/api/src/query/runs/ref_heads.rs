@@ -41,7 +41,7 @@ impl RefHead {
         let step = history.newest()?;
         Some(Self {
             git_ref: git_ref.to_owned(),
-            pull_request: history::pull_request_in_ref(git_ref),
+            pull_request: domain::pull_request_in_ref(git_ref),
             commit: step.commit.to_string(),
             pusher: step.pusher.to_string(),
             changed_at: history.changed_at,

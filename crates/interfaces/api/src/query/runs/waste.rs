@@ -5,11 +5,12 @@ use std::ops::Range;
 
 use clock::now;
 use cluster_state::WasteTally;
+use common::text::rfc3339;
 use domain::{RepoId, Right, RunId, Subject, Timestamp};
 use history::{Repos, RunSearch};
 
 use super::{RunQueries, Runs};
-use crate::dto::{FailingScheduleView, TwinBuildsView, WaitingHourView, WasteView};
+use crate::dto::{FailingScheduleView, TwinBuildsView, UsageDayView, WaitingHourView, WasteView};
 
 /// Only the old runs of one page are in memory at a time.
 const RUNS_PER_PAGE: usize = 250;
@@ -47,19 +48,6 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
-    /// Finds only the hours of waiting, and only among the newest runs in memory. `cut_at` is always the oldest run's time.
-    pub fn waits_in_memory(&self, only: Option<RepoId>) -> WasteView {
-        let mut tally = WasteTally::default();
-        let mut cut_at = None;
-        let runs =
-            self.loaded_runs(only).filter(|(_, run)| self.has_right(Right::Read, Subject::owner(run.repo)));
-        for (id, run) in runs.take(MAX_RUNS) {
-            tally.add_waits_of(&self.state, id, run, now());
-            cut_at = Some(run.created_at.0);
-        }
-        WasteView { cut_at, ..self.waste_view(&tally) }
-    }
-
     /// Anybody sees the runs of a public repository, but not what they cost.
     fn repos_with_role(&self, only: Option<RepoId>) -> Repos {
         let all = self.repo_names().map(|(_, id)| Some(*id)).chain([None]);
@@ -96,6 +84,15 @@ impl RunQueries {
                 waiting_seconds: seconds(wait.millis),
             });
         }
+        for (start, usage) in tally.days() {
+            view.days.push(UsageDayView {
+                day: rfc3339(start.0).chars().take("2026-03-31".len()).collect(),
+                machine_seconds: seconds(usage.machine_millis),
+                succeeded: usage.succeeded,
+                failed: usage.failed,
+            });
+        }
+
         view.failing_schedules.sort_by_key(|one| Reverse(one.machine_seconds));
         view.built_twice.sort_by_key(|one| Reverse(one.machine_seconds));
         view.waiting_hours.sort_by_key(|one| Reverse(one.waiting_seconds));

@@ -56,6 +56,7 @@ impl Line {
             Some(Mark::Warning) => " warning",
             Some(Mark::Notice) => " note",
             None if self.ends_group() => " group-end",
+            None if self.strip_command(b"troupe: ").is_some_and(is_post_heading) => " post-heading",
             None => "",
         };
         format!("line{kind}{}", if focus == Some(self.number) { " chosen" } else { "" })
@@ -86,6 +87,10 @@ impl Line {
             }
         }
     }
+}
+
+fn is_post_heading(message: &[u8]) -> bool {
+    message.starts_with(workflow::steps::POST_HEADING.as_bytes())
 }
 
 /// Returns the number of the line to focus. `::endgroup::` lines are hidden, so their focus moves to the

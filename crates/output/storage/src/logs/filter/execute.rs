@@ -60,6 +60,10 @@ impl Filter {
         scan.commands.push_back((from, scan.pos));
         match &command {
             Command::Debug if !self.debug => scan.hide(HiddenRange { from, to: scan.pos, is_removed: true }),
+            // A restart may execute a removed line again. That is safe only for a file that does not change.
+            Command::AddMatcher(file) if file.contains(commands::OWN_MATCHER_FILE) => {
+                scan.hide(HiddenRange { from, to: scan.pos, is_removed: true });
+            }
             Command::Mask(secret) => {
                 // If the command has properties, the value's position is unknown, so the whole line is
                 // hidden.
