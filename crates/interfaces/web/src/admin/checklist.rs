@@ -73,7 +73,7 @@ fn steps(visit: &Visit) -> [Step; 6] {
         Step {
             is_done: queries.has_administrator_role(),
             title: "Make yourself an administrator",
-            reason: "Sign in once through the forge in a private window, then give that name the role here.",
+            reason: "Sign in once through the forge. Then run “troupe role add administrator NAME” on the first machine.",
             url: roles::give_url("", "administrator"),
         },
         Step {
