@@ -252,6 +252,8 @@ async fn commands_in_a_checkout_need_no_repository() {
         ("environment list", 0, "no rules: preview"),
         ("workflow show ci.yml", 0, "push"),
         ("repo view", 0, "team/demo"),
+        ("repo edit --retry-flaky true", 0, "demo"),
+        ("repo add --anonymous", 2, "<NAME>"),
     ] {
         let done = project.troupe_in(&checkout, &project.node.token, &Vec::from_iter(line.split(' '))).await;
         let said = done.text() + &done.stderr;

@@ -68,7 +68,7 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
     assert!(parts.iter().any(|part| part["name"] == "Test" && part["usual_millis"].is_u64()), "{parts:#?}");
     let shown = team.set(&format!("run show {id} --steps")).await;
     assert!(
-        shown.contains("The set-up was reused from an earlier run")
+        shown.contains("The set-up was reused from run #2")
             && shown.contains("usually".to_uppercase().as_str()),
         "{shown}"
     );

@@ -236,5 +236,13 @@ async fn failure_of_a_workflow_that_the_change_has_added_is_new() {
     let (_, receipt) = project.node.event("push", &after, &push).await;
     let pushed = project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await;
     assert_has(&kind(&pushed).await, &["new: this change has added the workflow"]);
+
+    let rename = ["mv", ".github/workflows/b.yml", ".github/workflows/c.yml"];
+    fixtures::git(&project.git.repo(), &rename).unwrap();
+    let renamed = project.git.commit("words", "three").unwrap();
+    let push = json!({ "ref": "refs/heads/main", "before": after, "after": renamed });
+    let (_, receipt) = project.node.event("push", &renamed, &push).await;
+    let pushed = project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await;
+    assert_has(&kind(&pushed).await, &["origin unknown"]);
     project.node.stop().await;
 }

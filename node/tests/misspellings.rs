@@ -14,16 +14,23 @@ jobs:
   publish:
     runs-on: linux
     environment: prodution
-    steps: [run: 'echo ${{ secrets.npm_tokn }} ${{ secrets.OPTIONAL }} ${{ vars.REGOIN }} ${{ vars.REGION2 }}']";
+    steps: [run: 'echo ${{ secrets.npm_tokn }} ${{ secrets.OPTIONAL }} ${{ vars.REGOIN }} ${{ vars.REGION2 }} ${{ vars.BUCKET_US }}']";
     let team = Team::start(workflow, |_| {}).await;
     team.node.put("/v1/repos/team%2Fdemo/secrets/NPM_TOKEN", json!({ "value": "hunter22" })).await;
     team.set("variable set team/demo REGION north").await;
+    team.set("variable set team/demo BUCKET_EU logs").await;
     team.set("environment set team/demo production --approval").await;
 
     let warnings = team.push(MAIN).await.run["warnings"].clone();
     assert_eq!(warnings.as_array().unwrap().len(), 3, "{warnings}");
     assert_has(&warnings.to_string(), &["secret NPM_TOKN is not set", "did you mean REGION?", "production"]);
     assert!(!warnings.to_string().contains("NPM_TOKEN"));
+
+    team.set("repo visibility team/demo public").await;
+    team.commit_at(MAIN, "now public");
+    let public = team.push(MAIN).await.run["warnings"].to_string();
+    assert_has(&public, &["troupe environment list", "troupe variable list"]);
+    assert!(!public.contains("production") && !public.contains("REGION"), "{public}");
     team.node.stop().await;
 }
 

@@ -313,7 +313,9 @@ async fn files_of_an_artifact_open_in_a_sandbox_without_a_cookie() {
     let report = Browser::new(&project.node);
     let page = browser.page(&root).await;
     let run = root.split(['/', '.']).nth(2).unwrap();
-    assert_eq!(link(&browser.page(&format!("/runs/{run}")).await, "Open report"), link(&page, "Open report"));
+    let of_run = browser.page(&format!("/runs/{run}")).await;
+    assert_eq!(of_run.matches("Open report").count(), 2, "a button, and a link in the list of artifacts");
+    assert_eq!(link(&of_run, "Open report"), link(&page, "Open report"));
     let index = redirect(&browser, &link(&page, "Open report")).await;
     let picture = redirect(&browser, &link(&browser.page(&link(&page, "html/")).await, "a #%ü.svg")).await;
     for (path, content_type) in [(&index, "text/html"), (&picture, "image/svg+xml")] {

@@ -225,6 +225,7 @@ impl Server {
             store: store.clone().into(),
             http: config.http.clone(),
             hook_memory: api::HookMemory::default(),
+            added_workflows: api::test_results::AddedWorkflows::default(),
             hook_readers: api::hook_parser_permits(),
             body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),

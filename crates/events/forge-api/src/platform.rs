@@ -44,9 +44,14 @@ pub(crate) trait Platform: Sync {
 
     fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>>;
 
-    /// Returns whether the token sees an organization or a user of this name. On GitHub and Gitea, both are users.
+    /// Returns whether the token sees an organization or a user of this name.
     fn has_owner<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, name: &'a str) -> ApiFuture<'a, bool> {
-        Box::pin(async move { api.exists(purpose, &format!("/users/{}", encode_segment(name))).await })
+        Box::pin(async move {
+            // Gitea also lists organizations under `/users`, but hides private ones there from restricted members.
+            let name = encode_segment(name);
+            Ok(api.exists(purpose, &format!("/orgs/{name}")).await?
+                || api.exists(purpose, &format!("/users/{name}")).await?)
+        })
     }
 
     fn own_repos<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str) -> ApiFuture<'a, Vec<ForgeRepo>>;

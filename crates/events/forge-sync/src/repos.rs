@@ -228,8 +228,17 @@ impl Server {
             let has_members = state.group_ids.iter().any(|((connection, group), _)| {
                 *connection == self.name && group.split('/').next() == Some(owner)
             });
-            if !has_members && !api.has_owner(owner).await? {
-                problems.push(describe_missing_owner(owner));
+            if has_members {
+                continue;
+            }
+
+            match api.has_owner(owner).await {
+                // A token that may not look it up can still serve the connection.
+                Ok(true) | Err(forge_api::Error::Forbidden(_)) => {}
+                Ok(false) => problems.push(describe_missing_owner(owner)),
+                // Gitea redirects the old name of a renamed organisation.
+                Err(forge_api::Error::Invalid(problem)) => problems.push(problem),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(problems)

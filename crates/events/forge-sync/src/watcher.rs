@@ -298,7 +298,7 @@ impl Watcher {
         server.check().await?;
         let state = self.connector.state();
         let mut problems = Vec::new();
-        // The check of the credentials above already reports a forge that does not answer.
+        // An error here means that the forge has just stopped answering. The next round's check above reports that.
         if (self.quiet_checks_left == 0 || !self.missing_owners.is_empty())
             && let Ok(missing) = server.missing_owners().await
         {

@@ -122,6 +122,14 @@ impl Mirrors {
         Ok(hidden)
     }
 
+    /// Returns the paths of the workflows at a commit that [`Mirrors::ensure_commit`] has fetched.
+    pub async fn workflow_paths(&self, repo: RepoId, commit: &str) -> Result<Vec<String>, Error> {
+        let dir = self.dir(repo);
+        let listing = list_workflow_directories(&Git::new(&dir, self.fetch_timeout), commit).await?;
+        let (_, records) = first_directory(&listing).unwrap_or_default();
+        Ok(workflow_files(&records).into_iter().map(|(path, ..)| path).collect())
+    }
+
     /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
     pub async fn commit_message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
         let dir = self.dir(repo);

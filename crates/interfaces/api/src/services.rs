@@ -61,6 +61,7 @@ pub struct Api {
     pub connector: forge_sync::Connector,
     /// Used to try a repository's credentials.
     pub mirrors: git::Mirrors,
+    pub added_workflows: crate::test_results::AddedWorkflows,
     /// Used to survey the workflows of a repository that moves here.
     pub sources: expansion::delivery::WorkflowSources,
     /// Owns the background tasks that produce streamed responses.

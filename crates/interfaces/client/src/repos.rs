@@ -42,11 +42,10 @@ pub enum Command {
         yes: bool,
     },
     /// Add a repository or change it; secrets that are omitted stay as they are.
-    #[command(
-        visible_alias = "edit",
-        override_usage = "troupe repo add [OPTIONS] <NAME> <CLONE_URL>\n       troupe repo edit [OPTIONS] [NAME]"
-    )]
+    #[command(mut_arg("name", |name| name.required(true)))]
     Add(Box<AddArgs>),
+    /// Change a repository, by default that of this checkout; takes the options of `repo add`.
+    Edit(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
         #[arg(help = checkout_repo::REPO_HELP)]
@@ -90,8 +89,7 @@ pub enum Visibility {
 
 #[derive(Debug, Args)]
 pub struct AddArgs {
-    /// Name of the repository: letters, digits, . _ and -, in parts separated by /. Omit it to change the
-    /// repository of this checkout.
+    /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
     name: Option<RepoName>,
     /// URL to clone it from: https, http, ssh or git. Omit it to change other settings of a repository.
     clone_url: Option<String>,
@@ -171,7 +169,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             return forge_repos::enable(client, &names, connection, json).await;
         }
         Command::Disable { name, yes } => return forge_repos::disable(client, &name, yes, json).await,
-        Command::Add(args) => return add(client, *args, json).await,
+        Command::Add(args) | Command::Edit(args) => return add(client, *args, json).await,
         Command::Check { name } => return credential_checks::run(client, &name, json).await,
         Command::Visibility { name, visibility } => {
             let body = dto::Visibility { public: visibility == Visibility::Public };

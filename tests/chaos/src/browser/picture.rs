@@ -37,7 +37,8 @@ pub async fn take(folder: &Path) {
 async fn save(site: &Site, last: &str, path: &Path) {
     site.browser.prefer("light").await;
     site.browser.resize((WIDTH, WIDTH)).await;
-    let height = site.browser.eval(&format!("Math.ceil(one('{last}').getBoundingClientRect().bottom) + 14")).await;
+    let height =
+        site.browser.eval(&format!("Math.ceil(one('{last}').getBoundingClientRect().bottom) + 14")).await;
     site.browser.resize((WIDTH, height.as_u64().unwrap() as u32)).await;
     site.browser.screenshot(path).await;
     let bytes = path.metadata().unwrap().len();

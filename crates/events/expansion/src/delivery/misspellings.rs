@@ -11,11 +11,12 @@ use workflow::{ContextReads, closest_match};
 const MAX_WARNINGS: usize = 5;
 /// Two edits turn any shorter name into many others.
 const MIN_NAME_BYTES: usize = 5;
+const MAX_SUFFIX_BYTES: usize = 2;
 
 pub(super) fn warnings(state: &ClusterState, repo: RepoId, run: &NewRun) -> Vec<String> {
     let environments = Vec::from_iter(state.environments_of(repo).map(|one| one.name.to_lowercase()));
-    // Whoever reads a run may not list the secrets, nor the variables of a public repository.
-    let shows_variables = !state.repo_status(repo).is_public;
+    // Whoever reads a run may not list the secrets, nor the variables and environments of a public repository.
+    let shows_names = !state.repo_status(repo).is_public;
     // The secrets of a called workflow have the names that its caller gives them.
     let has_calls = run.jobs.iter().any(|job| job.key.contains('/'));
     let jobs = run.jobs.iter().filter(|job| job.form == JobForm::Job);
@@ -25,8 +26,11 @@ pub(super) fn warnings(state: &ClusterState, repo: RepoId, run: &NewRun) -> Vec<
         if let Some(name) = environment
             && let Some(meant) = similar(&environments, &name.trim().to_lowercase())
         {
-            found
-                .insert(format!("the environment {name:?} has no rules or secrets; did you mean {meant:?}?"));
+            let hint = match shows_names {
+                true => format!("; did you mean {meant:?}?"),
+                false => ", but a similar one exists; see `troupe environment list`".to_owned(),
+            };
+            found.insert(format!("the environment {name:?} has no rules or secrets{hint}"));
         }
 
         let secrets =
@@ -50,7 +54,7 @@ pub(super) fn warnings(state: &ClusterState, repo: RepoId, run: &NewRun) -> Vec<
             }
         }
         for name in reads.names_in("vars") {
-            found.extend(similar(&variables, &name).map(|meant| match shows_variables {
+            found.extend(similar(&variables, &name).map(|meant| match shows_names {
                 true => format!("the variable {name} is not set; did you mean {meant}?"),
                 false => format!(
                     "the variable {name} is not set, but a similar one is; see `troupe variable list`"
@@ -66,11 +70,16 @@ fn reads_of(run: &NewRun, spec: u16) -> Option<ContextReads> {
     Some(ContextReads::from_job(&spec))
 }
 
-/// Returns None if the name itself is known. Names that differ only in digits, such as `KEY_1` and `KEY_2`, are no typos.
+/// Returns None if the name itself is known, or a sibling of it.
 fn similar<'a>(known: &'a [String], name: &str) -> Option<&'a str> {
-    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
-    if name.len() < MIN_NAME_BYTES || known.iter().any(|one| without_digits(one) == without_digits(name)) {
+    if name.len() < MIN_NAME_BYTES || known.iter().any(|one| stem(one) == stem(name)) {
         return None;
     }
     closest_match(known.iter().map(String::as_str), name)
+}
+
+/// Removes what tells siblings apart: the digits of `KEY1` and `KEY2`, or the suffix of `staging-eu` and `staging-us`.
+fn stem(name: &str) -> String {
+    let without_suffix = name.rsplit_once(['_', '-']).filter(|(_, suffix)| suffix.len() <= MAX_SUFFIX_BYTES);
+    without_suffix.map_or(name, |(start, _)| start).replace(|c: char| c.is_ascii_digit(), "")
 }

@@ -64,9 +64,9 @@ impl SetupView {
         })
     }
 
-    /// Returns a sentence for people.
+    /// Returns a sentence for people. `name_run` gets the number of the run whose set-up was reused.
     #[must_use]
-    pub fn describe(&self) -> String {
+    pub fn describe(&self, name_run: fn(u64) -> String) -> String {
         let time = format_millis(self.millis);
         let result = match self.lost_millis {
             0 => format!("which saved about {time}"),
@@ -77,7 +77,7 @@ impl SetupView {
             (Some(why), _) => format!("The set-up was not reused: {why}."),
             // Only a warm-up has no number.
             (None, Some(0)) => format!("The set-up was reused from the base branch, {result}."),
-            (None, Some(_)) => format!("The set-up was reused from an earlier run, {result}."),
+            (None, Some(number)) => format!("The set-up was reused from {}, {result}.", name_run(number)),
             (None, None) => format!("Reusing the set-up would save about {time}."),
         }
     }

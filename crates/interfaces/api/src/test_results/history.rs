@@ -7,12 +7,12 @@ use std::time::Duration;
 use cluster_state::{RUNS_IN_MEMORY, TestOutcomes, TestedCode, WorkResult};
 use domain::{Attempt, AttemptId, ContactResult, Flake, JobId, Outcome, Run, StatusResult};
 use futures::future::join_all;
-use git::Mirrors;
 use replication::ClusterStorage;
 use tokio::time::timeout;
 
 use super::stored::read;
 use crate::query::{RunList, RunQueries};
+use crate::services::Api;
 
 /// The failure matters more than its history, and the node with an older result may be down.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -192,18 +192,12 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Asks this node's mirror whether the change has added the workflow's file. Without an answer, it has not.
-    pub(super) async fn find_added_workflow(&mut self, mirrors: &Mirrors) {
-        let run = self.own.run;
-        let event = &run.event;
-        let is_on_base = event.git_ref == event.compared_ref();
-        let before = if is_on_base { Some(event.before.as_str()) } else { event.base_commit() };
-        let before = before.filter(|commit| !commit.is_empty() && self.from_base_commit.is_empty());
-        let Some((repo, before)) = run.repo.zip(before) else { return };
-
-        let read = |commit| timeout(TIMEOUT, mirrors.read_file(repo, commit, &run.path));
-        self.is_added_workflow = matches!(read(before).await, Ok(Ok(None)))
-            && matches!(read(&event.commit).await, Ok(Ok(Some(_))));
+    /// Asks whether the change has added the workflow, unless the base commit has a run of it.
+    pub(super) async fn find_added_workflow(&mut self, api: &Api) {
+        if self.from_base_commit.is_empty() {
+            let answer = api.added_workflows.is_added(&api.mirrors, self.own.id.job.run, self.own.run);
+            self.is_added_workflow = timeout(TIMEOUT, answer).await.unwrap_or(false);
+        }
     }
 
     /// Fills in `outcomes` and `flakes`, as far as the results can be read in time.

@@ -1,5 +1,6 @@
 //! Reads the test results of attempts, and compares them between runs (docs/adr/0043).
 
+mod added_workflows;
 mod evidence;
 mod history;
 mod messages;
@@ -16,6 +17,7 @@ use self::stored::read;
 use crate::dto::{FailedTestView, FailureKindView};
 use crate::query::RunQueries;
 use crate::services::Api;
+pub use added_workflows::AddedWorkflows;
 pub use messages::stable_text;
 pub use one_test::{TestHistory, TestOutcome, TestResult};
 pub(crate) use statistics::statistics;
@@ -97,7 +99,7 @@ async fn classify(
     // The search has its own timeout, after which it still returns the runs in memory.
     let others = queries.runs(api).runs_to_compare(id.job.run, run).await;
     let mut history = History::select(own, &base, &others);
-    history.find_added_workflow(&api.mirrors).await;
+    history.find_added_workflow(api).await;
     if !tests.is_empty() {
         history.read_outcomes(&others.queries.storage(api)).await;
     }

@@ -94,7 +94,8 @@ fn print_times(run: &RunView, all_parts: bool) -> Result<(), Failure> {
             ("off", None) => " `troupe repo add NAME --reuse-setup true` turns reuse on.".to_owned(),
             _ => String::new(),
         };
-        output::print(&table::sanitize(&format!("{}: {}{builder}", job.key, setup.describe())))?;
+        let sentence = setup.describe(|number| format!("run #{number}"));
+        output::print(&table::sanitize(&format!("{}: {sentence}{builder}", job.key)))?;
     }
     for (job, cache) in run.jobs.iter().filter_map(|job| Some((job, job.build_cache.as_ref()?))) {
         output::print(&table::sanitize(&format!("{}: {}", job.key, cache.describe())))?;

@@ -187,11 +187,12 @@ impl RunPage<'_> {
         let columns = ["Name", "Job", "Files", "Size", "Expires", "Actions"];
         let table =
             html! { div.card { (table("Artifacts", &columns, "No job has uploaded an artifact.", rows)) } };
-        let report_button = match Vec::from_iter(reports.iter().flatten())[..] {
-            [] => html! {},
-            [only] => html! { a.button href=(only) { "Open report" } },
-            _ => html! { a.button href={ "#" (super::tabs::ARTIFACTS) } { "Reports" } },
-        };
+        let report_button =
+            match Vec::from_iter(reports.iter().flatten().filter(|url| is_named_like_report(url)))[..] {
+                [] => html! {},
+                [only] => html! { a.button href=(only) { "Open report" } },
+                _ => html! { a.button href={ "#" (super::tabs::ARTIFACTS) } { "Reports" } },
+            };
         Ok(Artifacts { count: all.items.len(), table, report_button })
     }
 
@@ -208,4 +209,10 @@ impl RunPage<'_> {
         let rows = html! { @for action in &self.view.actions { tr { td { (action.uses) } td { code { (action.commit) } } } } };
         html! { @if !self.view.actions.is_empty() { (table_card("Actions used", &["Action", "Commit"], "", rows)) } }
     }
+}
+
+/// A built web application has an `index.html` too, but is no report. The address has the artifact's name and the path.
+fn is_named_like_report(url: &str) -> bool {
+    let url = url.to_lowercase();
+    ["report", "cov", "test", "result"].iter().any(|word| url.contains(word))
 }

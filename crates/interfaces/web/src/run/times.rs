@@ -115,7 +115,7 @@ fn describe(setup: &SetupView) -> String {
     if setup.reuse != "hit" && setup.millis < MIN_HINT_MILLIS && setup.builder.is_none() {
         String::new()
     } else {
-        setup.describe()
+        setup.describe(|_| "an earlier run".to_owned())
     }
 }
 

@@ -69,10 +69,16 @@ pub(super) fn cards(now: u64, period: &str, totals: &[UsageRow], waste: &WasteVi
     let period = period.trim();
     let (step, bars, scope) = match period.parse() {
         Ok(year) => ("month", months(year, totals), String::new()),
-        Err(_) => ("day", days(now, period, waste), describe_cut(now, waste)),
+        Err(_) => (
+            "day",
+            days(now, period, waste),
+            format!(" Removed runs do not count.{}", describe_cut(now, waste)),
+        ),
     };
     let sum = |part: fn(&Bar) -> u64| bars.iter().map(part).fold(0, u64::saturating_add);
-    let Some(rate) = failure_rate(sum(|bar| bar.failed), sum(|bar| bar.succeeded)) else { return html! {} };
+    if totals.is_empty() && waste.waiting_hours.is_empty() {
+        return html! {};
+    }
 
     let chart = |caption: String, status, value: fn(&Bar) -> u64, unit: fn(u64) -> String, scale| {
         let column = |bar| Column {
@@ -91,7 +97,10 @@ pub(super) fn cards(now: u64, period: &str, totals: &[UsageRow], waste: &WasteVi
         .draw()
     };
     let time = format!("{} in all.", seconds(sum(|bar| bar.machine_seconds)));
-    let failures = format!("{} of all attempts have failed.", percent(rate));
+    let failures = match failure_rate(sum(|bar| bar.failed), sum(|bar| bar.succeeded)) {
+        Some(rate) => format!("{} of all attempts have failed.", percent(rate)),
+        None => "No attempt has succeeded or failed.".to_owned(),
+    };
     let own_rate = |bar: &Bar| failure_rate(bar.failed, bar.succeeded).unwrap_or(0);
 
     html! {
