@@ -42,7 +42,7 @@ pub enum Command {
         yes: bool,
     },
     /// Add a repository or change it; secrets that are omitted stay as they are.
-    #[command(mut_arg("name", |name| name.required(true)))]
+    #[command(mut_args(require_name))]
     Add(Box<AddArgs>),
     /// Change a repository, by default that of this checkout; takes the options of `repo add`.
     Edit(Box<AddArgs>),
@@ -85,6 +85,11 @@ pub enum Visibility {
     Public,
     /// Only people and tokens that have access to the repository.
     Private,
+}
+
+/// This is for `mut_args`, because `mut_arg` would move the name behind the URL.
+fn require_name(arg: clap::Arg) -> clap::Arg {
+    if arg.get_id() == "name" { arg.required(true) } else { arg }
 }
 
 #[derive(Debug, Args)]

@@ -28,7 +28,11 @@ pub struct Site {
 
 impl Site {
     pub async fn start() -> Self {
-        let plan = Plan::fake(3).patient();
+        Self::with_nodes(3).await
+    }
+
+    pub async fn with_nodes(count: usize) -> Self {
+        let plan = Plan::fake(count).patient();
         let network = Network::unique();
         let mut cluster = Cluster::create_stopped(&plan, tempfile::tempdir().unwrap(), network).await;
         let mut hosts = vec![(OTHER_HOST.to_owned(), network.other())];

@@ -11,10 +11,18 @@ const WIDTH: u32 = 1200;
 const MAX_BYTES: u64 = 150_000;
 
 pub async fn take(folder: &Path) {
-    let site = Site::start().await;
-    site.sign_in(0, "/").await;
-    save(&site, "#checklist", &folder.join("set-up.png")).await;
+    new_cluster(&folder.join("set-up.png")).await;
+    failed_run(&folder.join("run.png")).await;
+}
 
+async fn new_cluster(path: &Path) {
+    let site = Site::with_nodes(1).await;
+    site.sign_in(0, "/").await;
+    save(&site, "#checklist", path).await;
+}
+
+async fn failed_run(path: &Path) {
+    let site = Site::start().await;
     let git = GitServer::start(include_str!("../../../browser/picture/ci.yml")).unwrap();
     register(&site.cluster, &git).await;
     // With a green default branch, the page can say whose failure it is.
@@ -30,7 +38,7 @@ pub async fn take(folder: &Path) {
     assert_eq!(site.cluster.finished(0, &run).await["outcome"], "failed");
     site.sign_in(0, &format!("/runs/{run}")).await;
     site.browser.wait("all('.cause').length == 1").await;
-    save(&site, "#jobs > .card", &folder.join("run.png")).await;
+    save(&site, "#jobs > .card", path).await;
 }
 
 /// Saves the page down to the end of the element that `last` selects.
