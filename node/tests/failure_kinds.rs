@@ -64,6 +64,7 @@ async fn known_flaky_test_is_marked_at_its_first_failure_and_retried_by_choice()
     let mark = ["flaky: it both passed and failed on 1 commit"];
     assert_has(&project.troupe(&["logs", id(&marked), "--failed"]).await.text(), &mark);
     assert_has(&project.page(&format!("/runs/{}", id(&marked))).await, &mark);
+    assert_has(&project.page(&format!("/jobs/{}.0", id(&marked))).await, &mark);
     assert_has(&project.page("/runs?branch=change-1").await, &["Known flaky test"]);
 
     configure(&project, "--retry-flaky").await;

@@ -1,6 +1,7 @@
 //! The health of the cluster: the banner of every page, and the list of findings.
 
 use api::health::{Report, Severity};
+use common::text::count;
 use maud::{Markup, html};
 
 use crate::html::widgets::{answer, message, table_card};
@@ -36,10 +37,26 @@ pub(super) fn findings(report: &Report) -> Markup {
         }
     };
     let Banner { status, summary, .. } = banner(report, true);
+    let verdict = if report.assessment.is_well() && report.facts.has_leader {
+        answer(
+            status,
+            "The cluster is well",
+            html! { p { (describe_margin(report.assessment.tolerated_failures)) } },
+        )
+    } else {
+        answer(status, &summary, html! {})
+    };
     html! {
         div #findings {
-            (answer(status, &summary, html! {}))
+            (verdict)
             @if !rows.0.is_empty() { (table_card("Findings", &["Severity", "Check", "Finding", "To do"], "", rows)) }
         }
+    }
+}
+
+fn describe_margin(tolerated_failures: usize) -> String {
+    match tolerated_failures {
+        0 => "It stops if a peer fails. Three peers survive the loss of one.".to_owned(),
+        peers => format!("It survives the loss of {}.", count(peers, "peer")),
     }
 }

@@ -57,7 +57,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let queued = queue.next.iter().filter_map(|turn| WaitingJob::new(&turn.job, Some(turn)));
     let held = held.iter().filter_map(|view| WaitingJob::new(view, None));
     let body = html! {
-        div.heading { h1 { "Queue" } span.muted { (count(queue.queued, "job")) " queued, " (held_count) " held" } }
+        div.heading { h1 { "Queue" } span.muted { (count(queue.queued, "job")) " queued" @if held_count > 0 { ", " (held_count) " more waiting" } } }
         @if queue.queued == 0 { div.card { (empty("No job is waiting for a node.")) } }
         @else { (card("Waiting for a node", list.render("queued", queued, queue.queued))) }
         div #held { @if held_count > 0 { (card("Waiting for a person, a timer or another job", list.render("held", held, held_count))) } }

@@ -86,7 +86,7 @@ impl Chart<'_> {
         html! {
             figure.chart {
                 figcaption { (self.caption) }
-                div.scale aria-hidden="true" { @for value in [top, top / 2, 0] { span { ((self.unit)(value)) } } }
+                div.scale aria-hidden="true" { @for value in [top, top / 2] { span { ((self.unit)(value)) } } span { "0" } }
                 svg aria-hidden="true" {
                     @for (at, column) in (0..).zip(self.columns).filter(|(_, column)| column.height() > 0) {
                         svg x=(percent(at, count)) width=(percent(1, count)) {

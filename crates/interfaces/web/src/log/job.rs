@@ -32,6 +32,8 @@ pub(super) struct JobPage<'a> {
     pub(super) why: Option<WhyView>,
     /// None if the job has no attempts.
     pub(super) network: Option<NetworkRecordView>,
+    /// Says whose failure it is. None until the log has been read, and if the attempt has not failed.
+    pub(super) kind: Option<String>,
 }
 
 impl JobPage<'_> {
@@ -85,7 +87,7 @@ impl JobPage<'_> {
                     @if has_finished_log { (menu("More for this job", deletion::button(queries, shown.job.run, &Part::Log(shown.job), "Delete log"))) }
                 }
             }
-            @if let Some(reason) = reason { p #reason .notice.(status.class()) { span { (self.cause()) (reason) } } }
+            @if let Some(reason) = reason { p #reason .notice.(status.class()) { span { (self.cause()) (reason) @if let Some(kind) = &self.kind { br; (kind) } } } }
             @if let Some(why) = &self.why { (why::cards(visit, why)) }
             (tabs::links_to(shown.job.run))
             div #job { section.card.log aria-label="Log" { (log) } (self.neighbours()) }

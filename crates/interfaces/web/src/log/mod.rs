@@ -31,6 +31,7 @@ use search::Matches;
 
 /// How long a job's page waits for its log.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const KIND_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let request = &visit.request;
@@ -49,7 +50,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         None
     };
     let network = Box::pin(queries.runs(&visit.api).network_record_view(shown)).await;
-    let page = JobPage { visit, queries, run, job, shown, why, network };
+    let page = JobPage { visit, queries, run, job, shown, why, network, kind: None };
     match (page.attempt(), number) {
         (Some(_), _) => {}
         (None, Some(_)) => return Err(Problem::not_found("attempt", &shown)),
@@ -70,10 +71,10 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         let matches = log.search(search_start, position).await?;
         let position = position.or_else(|| matches.as_ref()?.shown_line.map(Position::Around));
         let body = log.draw(position, cause).await?;
-        io::Result::Ok(html! { (log.toolbar(cause, matches.as_ref())) (body) })
+        io::Result::Ok((html! { (log.toolbar(cause, matches.as_ref())) (body) }, log.failure_kind().await))
     };
     Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
-        Ok(log) => page.render(log, is_live),
+        Ok((log, kind)) => JobPage { kind, ..page }.render(log, is_live),
         Err(_) if queries.log_removal(shown) == Some(LogRemoval::Deleted) => {
             page.render(empty("A maintainer has deleted this log."), is_live)
         }
@@ -110,6 +111,16 @@ impl Log<'_> {
     fn url(&self) -> String {
         let words = if self.pattern.is_some() { self.visit.query("search") } else { "" };
         url("", [("attempt", self.stored_as.number.to_string().as_str()), ("search", words)])
+    }
+
+    /// Describes the kind of the first failed test, or else of the job. Returns None if that takes too long.
+    async fn failure_kind(&self) -> Option<String> {
+        self.attempt.outcome.filter(|outcome| outcome.is_failure())?;
+        let failed = timeout(KIND_TIMEOUT, Box::pin(self.failed_tests())).await.ok()?.ok()?;
+        match failed.tests.first() {
+            Some(test) => test.describe_history(),
+            None => failed.job_kind.map(|kind| kind.description),
+        }
     }
 
     /// Returns the position of a step's first error, or else of its first line. `number` counts from 1.

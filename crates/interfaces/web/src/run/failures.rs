@@ -47,7 +47,7 @@ impl RunPage<'_> {
         let answer = failures.answer(all.len());
         let total = self.queries.jobs_of(self.id).filter(|(_, job)| !is_group(job)).count().max(all.len());
         Ok(html! {
-            section.card.failed aria-label="Failed jobs" {
+            section.card.failed.one-kind[failures.kinds().len() == 1] aria-label="Failed jobs" {
                 @if let Some(answer) = answer { h2 #whose .whose.(answer.tone) { (answer.words) } }
                 @if all.len() > 1 || causes.len() > 1 {
                     p.tally {
@@ -80,11 +80,15 @@ impl Failures<'_> {
         if self.page.run.repo.is_none() || self.jobs.iter().all(|failed| failed.job.attempts == 0) {
             return None;
         }
-        let mut kinds = BTreeSet::from_iter(self.symptoms().iter().map(|symptom| self.kind(symptom)));
+        let mut kinds = self.kinds();
         if self.jobs.len() < failed_jobs || self.jobs.iter().any(FailedJob::is_partly_classified) {
             kinds.insert(Kind::Unknown);
         }
         Some(whose::answer(&kinds, short_ref(self.page.run.event.compared_ref())))
+    }
+
+    fn kinds(&self) -> BTreeSet<Kind> {
+        self.symptoms().iter().map(|symptom| self.kind(symptom)).collect()
     }
 
     fn symptoms(&self) -> Vec<Symptom<'_>> {

@@ -1,5 +1,6 @@
 //! Lists a run's jobs, each with a bar for its time. Matrices and called workflows are groups that fold.
 
+use cluster_state::HoldReason;
 use common::text::{count, shorten};
 use domain::{Attempt, Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
@@ -140,11 +141,16 @@ impl RunPage<'_> {
                 time: start..self.visit.end_or_now(job.finished_at),
             }];
         }
+
+        // The notice above the list says who must approve, and has the button.
+        let needs_review =
+            job.state == JobState::Held && self.queries.hold_reason(id) == Some(HoldReason::Review);
+        let reason = if needs_review { Some("waits for approval") } else { self.reason(id) };
         html! {
             (status.icon())
             span.grow {
                 (words)
-                @if let Some(reason) = self.reason(id).filter(|_| job.state != JobState::Open) { br; span.muted { (message(reason)) } }
+                @if let Some(reason) = reason.filter(|_| job.state != JobState::Open) { br; span.muted { (message(reason)) } }
             }
             (chart::timeline(&whole, &phases))
             span.end { (self.duration(id, job)) }

@@ -69,11 +69,7 @@ pub(super) fn cards(now: u64, period: &str, totals: &[UsageRow], waste: &WasteVi
     let period = period.trim();
     let (step, bars, scope) = match period.parse() {
         Ok(year) => ("month", months(year, totals), String::new()),
-        Err(_) => (
-            "day",
-            days(now, period, waste),
-            format!(" Removed runs do not count.{}", describe_cut(now, waste)),
-        ),
+        Err(_) => ("day", days(now, period, waste), describe_cut(now, waste)),
     };
     let sum = |part: fn(&Bar) -> u64| bars.iter().map(part).fold(0, u64::saturating_add);
     if totals.is_empty() && waste.waiting_hours.is_empty() {
@@ -96,7 +92,8 @@ pub(super) fn cards(now: u64, period: &str, totals: &[UsageRow], waste: &WasteVi
         }
         .draw()
     };
-    let time = format!("{} in all.", seconds(sum(|bar| bar.machine_seconds)));
+    let source = if step == "day" { "in the runs that are still kept" } else { "in all" };
+    let time = format!("{} {source}.", seconds(sum(|bar| bar.machine_seconds)));
     let failures = match failure_rate(sum(|bar| bar.failed), sum(|bar| bar.succeeded)) {
         Some(rate) => format!("{} of all attempts have failed.", percent(rate)),
         None => "No attempt has succeeded or failed.".to_owned(),
