@@ -25,6 +25,7 @@ jobs:
     assert_eq!(warnings.as_array().unwrap().len(), 3, "{warnings}");
     assert_has(&warnings.to_string(), &["secret NPM_TOKN is not set", "did you mean REGION?", "production"]);
     assert!(!warnings.to_string().contains("NPM_TOKEN"));
+    assert_has(&team.cli("run watch team/demo#1").await.stderr, &["warning: the secret NPM_TOKN is not set"]);
 
     team.set("repo visibility team/demo public").await;
     team.commit_at(MAIN, "now public");
@@ -61,13 +62,13 @@ async fn connection_to_a_missing_organisation_has_a_problem_until_it_is_mended()
 
     let warnings = set_groups(["acne", "ada"]).await["warnings"].to_string();
     assert_has(&warnings, &["no organisation", "Did you mean", "acme"]);
-    let has_problem = |connection: &serde_json::Value| connection["problem"].is_string();
-    let problem =
-        world.node.get_until("/v1/connections/forge", "a problem", has_problem).await["problem"].to_string();
+    let has_problem = |list: &serde_json::Value| list["items"][0]["problem"].is_string();
+    let listed = world.node.get_until("/v1/connections", "has a problem", has_problem).await;
+    let problem = listed["items"][0]["problem"].to_string();
     assert!(problem.contains("acne") && !problem.contains("acme") && !problem.contains("ada"), "{problem}");
 
     set_groups(["acme", "ada"]).await;
-    world.node.get_until("/v1/connections/forge", "no problem", |connection| !has_problem(connection)).await;
+    world.node.get_until("/v1/connections", "has no problem", |list| !has_problem(list)).await;
     world.node.stop().await;
 }
 
@@ -84,6 +85,8 @@ async fn commands_say_what_waits_for_approval_and_where_secrets_are() {
     let runs = team.cli("runs").await;
     assert_has(&runs.text(), &[" open "]);
     assert_has(&runs.stderr, &["open, but waiting for approval: team/demo#1"]);
-    assert_has(&team.cli("secret list team/demo").await.stderr, &["--environment for those of production"]);
+    for command in ["secret list team/demo", "secret show team/demo KEY"] {
+        assert_has(&team.cli(command).await.stderr, &["--environment for the secrets of production"]);
+    }
     team.node.stop().await;
 }

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use super::shell::{Shell, assert_has, wait_for};
 use crate::cli_support::{StandIn, ok};
+use crate::project_support::Project;
 
 struct Tmux(fixtures::Tmux);
 
@@ -124,4 +125,37 @@ async fn top_does_not_show_a_leader_that_its_node_only_remembers() {
     })
     .await;
     Tmux::start(&node.addr, "token", TOP).shows(&["no leader"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn daily_commands_find_the_run_that_matters_among_those_of_a_commit() {
+    let workflow = |label, script| {
+        format!("on: push\njobs: {{ test: {{ runs-on: {label}, steps: [run: '{script}'] }} }}")
+    };
+    let project = Project::start(&workflow("linux", "true")).await;
+    let hold = project.dir.path().join("hold");
+    std::fs::write(&hold, "").unwrap();
+    let fails = format!(
+        "while test -e {}; do sleep 0.1; done; echo error: too $((1 + 1)) late; exit 1",
+        hold.display()
+    );
+    project.git.commit(".github/workflows/a.yml", &workflow("linxu", "true")).unwrap();
+    let commit = project.git.commit(".github/workflows/b.yml", &workflow("linux", &fails)).unwrap();
+    let (_, receipt) =
+        project.node.event("push", &commit, &json!({ "ref": "refs/heads/main", "after": commit })).await;
+    let runs = project.node.runs_of(&receipt["delivery"]).await;
+    let checkout = project.clone_repo();
+
+    let script = format!(r#"cd {} && "$TROUPE" run watch"#, checkout.display());
+    let tmux = Tmux::start(&project.node.url(""), &project.node.token, &script);
+    tmux.shows(&["run 1 of", "queued"]).await;
+    std::fs::remove_file(hold).unwrap();
+    tmux.shows(&["too 2 late"]).await;
+
+    project.finished(&runs[2]).await;
+    let troupe = async |words: &[&str]| project.troupe_in(&checkout, &project.node.token, words).await;
+    assert_has(&troupe(&["why"]).await.text(), &["Did you mean linux?"]);
+    let rerun = troupe(&["run", "rerun", "--failed"]).await;
+    assert!(rerun.code == 0 && rerun.stderr.contains("using demo#2"), "{}", rerun.stderr);
+    project.node.stop().await;
 }

@@ -235,7 +235,9 @@ impl Server {
             match api.has_owner(owner).await {
                 // A token that may not look it up can still serve the connection.
                 Ok(true) | Err(forge_api::Error::Forbidden(_)) => {}
-                Ok(false) => problems.push(describe_missing_owner(owner)),
+                Ok(false) => {
+                    problems.push(describe_missing_owner(owner) + "; check --group and --enable-all")
+                }
                 // Gitea redirects the old name of a renamed organisation.
                 Err(forge_api::Error::Invalid(problem)) => problems.push(problem),
                 Err(error) => return Err(error.into()),

@@ -122,12 +122,21 @@ impl Mirrors {
         Ok(hidden)
     }
 
-    /// Returns the paths of the workflows at a commit that [`Mirrors::ensure_commit`] has fetched.
-    pub async fn workflow_paths(&self, repo: RepoId, commit: &str) -> Result<Vec<String>, Error> {
+    /// Returns the paths of the workflows that `commit` has added since it left `base`. Returns none if it has also
+    /// removed a workflow, because it may only have renamed that.
+    pub async fn added_workflows(
+        &self,
+        repo: RepoId,
+        base: &str,
+        commit: &str,
+    ) -> Result<Vec<String>, Error> {
         let dir = self.dir(repo);
-        let listing = list_workflow_directories(&Git::new(&dir, self.fetch_timeout), commit).await?;
-        let (_, records) = first_directory(&listing).unwrap_or_default();
-        Ok(workflow_files(&records).into_iter().map(|(path, ..)| path).collect())
+        let git = Git::new(&dir, self.fetch_timeout);
+        let Some(start) = self.merge_base(&dir, base, commit).await else { return Ok(Vec::new()) };
+        let (before, after) = tokio::try_join!(workflow_paths(&git, &start), workflow_paths(&git, commit))?;
+
+        let has_removed = before.iter().any(|path| !after.contains(path));
+        Ok(after.into_iter().filter(|path| !has_removed && !before.contains(path)).collect())
     }
 
     /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
@@ -189,6 +198,12 @@ async fn list_workflow_directories(git: &Git<'_>, commit: &str) -> Result<String
     let mut args = vec!["ls-tree", "-z", "-l", "--full-tree", commit];
     args.extend(folders.iter().map(String::as_str));
     Ok(String::from_utf8_lossy(&git.run(&args).await?).into_owned())
+}
+
+async fn workflow_paths(git: &Git<'_>, commit: &str) -> Result<Vec<String>, Error> {
+    let listing = list_workflow_directories(git, commit).await?;
+    let (_, records) = first_directory(&listing).unwrap_or_default();
+    Ok(workflow_files(&records).into_iter().map(|(path, ..)| path).collect())
 }
 
 /// Returns the directory whose workflows are read, with its records in the listing.

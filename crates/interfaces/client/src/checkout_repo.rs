@@ -102,8 +102,13 @@ pub async fn name_or_default(client: &Client, given: Option<impl ToString>) -> R
 /// counts.
 pub async fn newest_run(client: &Client) -> Result<RunView, Failure> {
     let run = find_newest_run(client).await?;
-    output::notice(&table::sanitize(&format!("using {}", run_view::summary(&run))));
+    announce(&run);
     Ok(run)
+}
+
+/// Says which run a command has chosen.
+pub fn announce(run: &RunView) {
+    output::notice(&table::sanitize(&format!("using {}", run_view::summary(run))));
 }
 
 /// Like [`newest_run`], but prints nothing.

@@ -20,7 +20,7 @@ pub fn for_state(text: &str) -> Option<AnsiColor> {
         "failing" | "failed" | "timed_out" | "lost" | "unreachable" | "unfit" | "error" => {
             Some(AnsiColor::Red)
         }
-        "open" | "placed" | "running" => Some(AnsiColor::Cyan),
+        "open" | "placed" | "starting" | "running" => Some(AnsiColor::Cyan),
         "queued" | "held" | "needs" | "paused" | "draining" | "drained" | "restarting" | "warning" => {
             Some(AnsiColor::Yellow)
         }

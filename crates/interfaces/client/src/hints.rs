@@ -141,7 +141,7 @@ pub fn for_problem(problem: &Problem) -> Option<String> {
             "ask an administrator of the cluster"
         }
         Code::Forbidden if problem.detail.contains("needs the role") => {
-            "to see your roles: troupe whoami; they come from the forge, or from an administrator's `troupe role add`"
+            "roles come from your access to the repository in the forge, or from an administrator's `troupe role add`"
         }
         Code::Unauthorized => {
             let hint = "to sign in: troupe login; or an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]";

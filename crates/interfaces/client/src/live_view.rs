@@ -108,6 +108,15 @@ pub fn job_line(job: &JobView, width: usize, now: u64, paint: fn(&str) -> String
     let why = jobs::reason(job).map(|why| format!("  {}", table::sanitize(&why))).unwrap_or_default();
     let key = table::sanitize(&job.key);
     let node = table::sanitize(jobs::current_node(job).unwrap_or("-"));
-    let state = paint(&format!("{:<9}", table::sanitize(job_status(job))));
+    let state = paint(&format!("{:<9}", table::sanitize(everyday_status(job))));
     format!("{key:width$}  {state}  {node:<12}  {elapsed:<6}{again}{why}")
+}
+
+/// Avoids the scheduler's names for a job's states. The line's reason says what the job waits for.
+fn everyday_status(job: &JobView) -> &str {
+    match job_status(job) {
+        "held" | "deciding" => "waiting",
+        "placed" => "starting",
+        other => other,
+    }
 }

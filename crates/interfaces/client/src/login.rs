@@ -163,6 +163,7 @@ pub async fn whoami(client: &Client, json: bool) -> Result<u8, Failure> {
         return output::print_json(&answer).map(|()| 0);
     }
     let MeView { name, token, person, .. } = answer.parse()?;
+    let is_person = person.is_some();
     let mut fields = vec![("name", name), ("cluster", client.addr().to_owned())];
     if let Some(person) = person {
         fields.extend([
@@ -178,5 +179,12 @@ pub async fn whoami(client: &Client, json: bool) -> Result<u8, Failure> {
         ("limited to", tokens::describe_grant(token.repos.as_deref().unwrap_or_default(), token.ad_hoc)),
         ("expires", token.expires_at.map_or("never".to_owned(), |end| times::relative(Some(end)))),
     ]);
-    table::print_fields(&fields).map(|()| 0)
+    table::print_fields(&fields)?;
+
+    if is_person {
+        output::notice(
+            "the token's right is only a limit: your access in the forge decides your role in each repository",
+        );
+    }
+    Ok(0)
 }

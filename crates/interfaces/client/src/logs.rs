@@ -171,14 +171,17 @@ pub async fn print_failed(client: &Client, target: Target, run: &RunView, json: 
         }
     }
     if json {
-        output::print_json(&serde_json::json!({ "items": items, "error": run.error }))?;
-    } else if failed.is_empty() {
+        return output::print_json(&serde_json::json!({ "items": items, "error": run.error })).map(|()| 0);
+    }
+
+    if failed.is_empty() {
         let so_far = if run.outcome.is_none() { " so far" } else { "" };
         output::notice(run.error.as_deref().unwrap_or(&format!("no job has failed{so_far}")));
-        crate::runs::point_to_other_workflows(client, run).await;
     } else {
+        run_view::print_warnings(run);
         failed_jobs::point_to_rerun(run);
     }
+    crate::runs::point_to_other_workflows(client, run).await;
     Ok(0)
 }
 

@@ -85,6 +85,30 @@ impl TargetArgs {
         self.target.is_none() && self.job.is_none()
     }
 
+    /// Like [`Self::resolve`]. If no run is named and the newest does not fit, takes another of its commit that does.
+    pub async fn resolve_preferring(
+        &self,
+        client: &Client,
+        fits: impl Fn(&RunView) -> bool,
+    ) -> Result<(Target, Option<u16>), Failure> {
+        if !self.is_default() || self.repo.is_some() {
+            return self.resolve(client).await;
+        }
+
+        let mut run = checkout_repo::find_newest_run(client).await?;
+        if !fits(&run) && !run.trial && !run.commit.is_empty() {
+            let filter =
+                ListRuns { repo: run.repo.clone(), commit: Some(run.commit.clone()), ..ListRuns::default() };
+            let mut of_commit = find_runs(client, &filter, page::MAX_LIMIT).await?;
+            of_commit.retain(|other| other.git_ref == run.git_ref && !other.trial && !other.shadow);
+            let fitting = latest_of_each_file(of_commit).into_iter().filter(|other| fits(other));
+            run = fitting.max_by_key(|other| other.number).unwrap_or(run);
+        }
+
+        checkout_repo::announce(&run);
+        Ok((Target::Run(client.parse_id(&run.id)?), None))
+    }
+
     /// Resolves the arguments to a run or job, plus an attempt number if one was given.
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let newest = Reference { run: RunName::Newest, job: None, attempt: None };

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use domain::RunId;
 
 use super::target::Target;
-use super::{Client, Failure, failed_jobs, output};
+use super::{Client, Failure, failed_jobs, output, table};
 use api_model::dto::RunView;
 use api_model::operations::runs::GetRun;
 
@@ -38,6 +38,10 @@ pub fn suggest_next(id: RunId, run: &RunView, is_explained: bool) {
             output::notice(&format!("to try again: troupe run rerun {run} --failed"));
         }
     }
+}
+
+pub fn print_warnings(run: &RunView) {
+    output::warn(run.warnings.iter().map(|warning| table::one_line(warning)));
 }
 
 fn is_side_run(run: &RunView) -> bool {

@@ -25,7 +25,7 @@ use super::watch::WatchOptions;
 use super::{Client, Failure, artifacts, deletion, deliveries, output, run_view, table, watch};
 use api_model::Operation;
 use api_model::Problem;
-use api_model::dto::{CreatedRun, JobView};
+use api_model::dto::{CreatedRun, JobView, RunView};
 use api_model::operations::runs::{ApproveRun, CancelRun, PauseRun, PrioritizeRun, RerunRun, ResumeRun};
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
@@ -203,7 +203,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Rerun { target, failed, fresh, debug, keep } => {
             let keep_seconds = debug.then(|| keep.unwrap_or(DEFAULT_KEEP_SECONDS));
-            rerun(client, target.resolve(client).await?.0, failed, fresh, keep_seconds, json).await
+            let fits = |run: &RunView| !failed || run_view::has_failed(run);
+            rerun(client, target.resolve_preferring(client, fits).await?.0, failed, fresh, keep_seconds, json)
+                .await
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `troupe secret`: sets, limits, lists, shows and removes the secrets of a repository, environment or name prefix.
 
+use std::io::IsTerminal as _;
+
 use std::path::PathBuf;
 
 use clap::Subcommand;
@@ -188,13 +190,22 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::print(&format!("{name}  (from {prefix})"))?;
             }
 
-            if names.is_empty() && inherited.is_empty() {
-                output::notice(&describe_no_secrets(client, &repo, &scope).await);
+            let is_empty = names.is_empty() && inherited.is_empty();
+            if is_empty {
+                output::notice(&format!("{} has no secrets of its own", scope.describe(&repo)));
+            }
+            if is_empty || std::io::stdout().is_terminal() {
+                point_to_environments(client, &repo, &scope).await;
             }
         }
         Command::Show { repo, name, scope } => {
             let repo = scope.owner(client, repo).await?;
-            show(&client.get(&ListSecrets { repo, environment: scope.environment }).await?, &name, json)?;
+            let request = ListSecrets { repo: repo.clone(), environment: scope.environment.clone() };
+            let shown = show(&client.get(&request).await?, &name, json);
+            if shown.as_ref().is_err_and(Failure::is_not_found) {
+                point_to_environments(client, &repo, &scope).await;
+            }
+            shown?;
         }
         Command::Remove { repo, name, scope } => {
             let repo = scope.owner(client, repo).await?;
@@ -215,11 +226,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-/// Leaves out the environments that cannot be read, because the list does not depend on them.
-async fn describe_no_secrets(client: &Client, repo: &str, scope: &Scope) -> String {
-    let none = format!("{} has no secrets", scope.describe(repo));
+/// Names the environments that have secrets. This is only a hint, so it leaves out those that cannot be read.
+async fn point_to_environments(client: &Client, repo: &str, scope: &Scope) {
     if scope.environment.is_some() || repo.ends_with('*') {
-        return none;
+        return;
     }
 
     let environments = client.get(&ListEnvironments { repo: repo.to_owned() }).await;
@@ -231,10 +241,9 @@ async fn describe_no_secrets(client: &Client, repo: &str, scope: &Scope) -> Stri
         }
     }
 
-    if with_secrets.is_empty() {
-        return none;
+    if !with_secrets.is_empty() {
+        output::notice(&format!("add --environment for the secrets of {}", with_secrets.join(", ")));
     }
-    format!("{none} of its own; add --environment for those of {}", with_secrets.join(", "))
 }
 
 fn show(all: &SecretNames, name: &str, json: bool) -> Result<(), Failure> {

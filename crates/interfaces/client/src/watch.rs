@@ -34,7 +34,11 @@ pub async fn run(client: &Client, id: RunId, options: WatchOptions) -> Result<u8
 pub async fn follow(client: &Client, id: RunId, options: WatchOptions) -> Result<RunView, Failure> {
     let json = options.json;
     // Fail at once if the run is unknown or the node is unreachable. Only later failures are retried.
-    run_view::fetch(client, id).await?;
+    let first = run_view::fetch(client, id).await?;
+    if !json {
+        run_view::print_warnings(&first);
+    }
+
     let run = if !json && std::io::stdout().is_terminal() {
         LiveView::new(client).follow(id, |run| options.stops_at(run)).await?
     } else {

@@ -24,7 +24,8 @@ pub struct PlanArgs {
 }
 
 pub async fn run(client: &Client, target: &TargetArgs, json: bool) -> Result<u8, Failure> {
-    match target.resolve(client).await?.0 {
+    // Programs that read the JSON expect the newest run.
+    match target.resolve_preferring(client, |run| json || run.outcome.is_none()).await?.0 {
         Target::Job(id) if json => output::print_json(&fetch(client, id).await?)?,
         Target::Job(id) => print_job(&fetch(client, id).await?.parse()?)?,
         run => explain_run(client, run, json).await?,

@@ -12,7 +12,7 @@ fn real_denials_and_refusals_get_their_hints() {
     for (problem, words) in [
         (forbidden(Denial::OutsideGrant), "ask an administrator"),
         (forbidden(Denial::NoAdHocJobs), "ask an administrator"),
-        (forbidden(Denial::NoRole(domain::Role::Maintainer)), "troupe whoami"),
+        (forbidden(Denial::NoRole(domain::Role::Maintainer)), "in the forge"),
         (Problem::from(domain::not_found("run", "x")), "troupe runs"),
         (Problem::from(domain::wrong_state("job x", "finished", "opening a shell")), "--debug"),
     ] {

@@ -65,10 +65,13 @@ pub(super) fn job_name(job: &Job) -> &str {
 }
 
 pub(super) fn run_title(run: &Run) -> String {
-    // The title of a schedule's event is its cron expression.
-    let event_title = if run.event.kind == EventKind::Schedule { "" } else { run.event.title.as_str() };
-    let titles = [&*run.title, event_title, short_workflow(&run.name), &run.path];
-    shorten(titles.into_iter().find(|title| !title.trim().is_empty()).unwrap_or("Run"), 120)
+    // A scheduled run without a `run-name` has its cron expression as its title.
+    let is_cron = |title: &str| run.event.kind == EventKind::Schedule && title == run.event.title;
+    let titles = [&*run.title, &run.event.title, short_workflow(&run.name), &run.path];
+    shorten(
+        titles.into_iter().find(|title| !title.trim().is_empty() && !is_cron(title)).unwrap_or("Run"),
+        120,
+    )
 }
 
 pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> {

@@ -36,6 +36,20 @@ pub enum LabelAdvice {
 }
 
 impl LabelAdvice {
+    /// Returns the label that no node has.
+    pub(crate) fn unknown_label(&self) -> Option<&str> {
+        match self {
+            Self::Map { label, .. } | Self::AddNode { label } => Some(label),
+            Self::NoCommonNode(_) => None,
+        }
+    }
+
+    /// Returns the label that was probably meant, if the unknown one looks like a typo.
+    pub(crate) fn meant_label(&self) -> Option<&str> {
+        let Self::Map { label, nearest, .. } = self else { return None };
+        is_misspelling(label, nearest).then_some(nearest)
+    }
+
     /// Returns the command that maps the label.
     #[must_use]
     pub fn command(&self) -> Option<String> {
@@ -52,7 +66,13 @@ impl fmt::Display for LabelAdvice {
             Self::Map { label, .. } => {
                 let shown =
                     if label.len() <= 30 { format!("the label {label}") } else { "its label".to_owned() };
-                write!(f, "no node has {shown}; map it: {}", self.command().unwrap_or_default())
+                let command = self.command().unwrap_or_default();
+                match self.meant_label() {
+                    Some(meant) => {
+                        write!(f, "no node has {shown}; did you mean {meant}? Or map it: {command}")
+                    }
+                    None => write!(f, "no node has {shown}; map it: {command}"),
+                }
             }
             Self::AddNode { label } => {
                 write!(f, "no node has the label {label}; add such a node, or see `troupe queue map --help`")
@@ -137,17 +157,21 @@ pub fn suggest_mapping<'a>(
     let plain = simplify(label);
     let rank = |(own, offer): &(&'a str, &Labels)| {
         let simple = simplify(own);
-        let is_misspelled = plain.len() > 4
-            && !plain.contains(char::is_numeric)
-            && strsim::damerau_levenshtein(&plain, &simple) <= 1;
         let is_same_release = own.starts_with("ubuntu-") && plain.contains(simple.trim_end_matches("arm"));
         let is_usual_machine = kinds_of_offer(offer) == kinds;
         let is_general =
             (own.ends_with("-latest"), own.starts_with("ubuntu-2"), own.eq_ignore_ascii_case("linux"));
-        (is_misspelled, is_usual_machine, is_same_release, is_general, *own)
+        (is_misspelling(label, own), is_usual_machine, is_same_release, is_general, *own)
     };
     let (nearest, _) = candidates.max_by_key(rank)?;
     Some((without_run_id(label), nearest.to_owned()))
+}
+
+fn is_misspelling(label: &str, offered: &str) -> bool {
+    let plain = simplify(label);
+    plain.len() > 4
+        && !plain.contains(char::is_numeric)
+        && strsim::damerau_levenshtein(&plain, &simplify(offered)) <= 1
 }
 
 /// Returns the indexes in [`KINDS`] that a label names.

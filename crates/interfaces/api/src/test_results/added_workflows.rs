@@ -30,10 +30,6 @@ async fn compare(mirrors: &Mirrors, run: &Run) -> Option<bool> {
     let base = if is_on_base { event.before.as_str() } else { event.base_commit()? };
     let repo = run.repo.filter(|_| !base.is_empty())?;
 
-    let (before, after) =
-        tokio::try_join!(mirrors.workflow_paths(repo, base), mirrors.workflow_paths(repo, &event.commit))
-            .ok()?;
-    let has_own = |paths: &[String]| paths.iter().any(|path| **path == *run.path);
-    // If another workflow is gone, this one may only have been renamed.
-    Some(has_own(&after) && !has_own(&before) && before.iter().all(|path| after.contains(path)))
+    let added = mirrors.added_workflows(repo, base, &event.commit).await.ok()?;
+    Some(added.iter().any(|path| **path == *run.path))
 }

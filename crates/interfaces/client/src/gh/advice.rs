@@ -3,6 +3,7 @@
 use clap::error::{ContextKind, ErrorKind};
 
 const CHOOSE_WORKFLOW: &str = "to choose a workflow: troupe workflow list";
+const FAILED_RUNS: &str = "to list the failed runs: troupe runs --outcome failed";
 const FORGE_PAGES: &str = "that page is the forge's; `troupe browse` opens the builds of a repository";
 const SELECTED_REPOS: &str = "set it in each repository with --repo OWNER/NAME, or in all that share a prefix with --repo 'OWNER/PREFIX*'";
 
@@ -27,6 +28,12 @@ const ADVICE: &[(&str, &[&str], &str)] = &[
         "to approve a deployment: troupe job approve JOB; to approve a fork's run: troupe run approve RUN",
     ),
     ("", &["rollback"], "to deploy an earlier build again: troupe environment rollback"),
+    ("", &["deployments", "deployment"], "to see what is deployed: troupe environment show NAME"),
+    ("", &["deploy"], "to start a workflow: troupe dispatch WORKFLOW"),
+    ("", &["version"], "to see the version: troupe --version"),
+    ("run", &["logs", "log"], "to read a run's logs: troupe logs RUN"),
+    ("runs", &["--failed"], FAILED_RUNS),
+    ("run list", &["--failed"], FAILED_RUNS),
     ("", &["lint"], "to check workflow files: troupe workflow lint"),
     ("", &["--hostname"], "choose the cluster with --addr URL"),
     ("", &["--fields"], "this command has no list of fields; use --json alone, or select with --jq"),

@@ -1,6 +1,7 @@
 //! Watches the runs of a commit or a delivery one after another, and ends with one exit code.
 
 use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use super::head::{self, POLL_INTERVAL};
@@ -12,7 +13,7 @@ use api_model::Code;
 use api_model::dto::RunView;
 use api_model::operations::runs::GetRun;
 
-/// How often `--fail-fast` looks at the runs that are not on the screen.
+/// How often to look at the runs that are not on the screen.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns exit code 1 unless all runs succeed.
@@ -28,6 +29,8 @@ pub async fn watch_commit(client: &Client, wait: Duration, options: WatchOptions
     if report.checks(&watched).is_empty() {
         return watch_shadows(client, report.runs, options).await;
     }
+    // A run that waits for long must not hide the failure of a later one. Programs get the runs in their order.
+    let shows_failures_first = !options.json && std::io::stdout().is_terminal();
     let mut idle_since = Instant::now();
     loop {
         let mut checks = report.checks(&watched);
@@ -39,13 +42,25 @@ pub async fn watch_commit(client: &Client, wait: Duration, options: WatchOptions
         let unwatched = report.unwatched_runs(&checks, &watched);
         let has_open_run = checks.iter().any(|check| check.workflow.open);
         let has_pending_delivery = report.verdicts.iter().any(|verdict| verdict.pending_delivery);
-        if let Some(id) = unwatched.first() {
+        let failed = unwatched_failure(&report, &watched).filter(|_| shows_failures_first);
+        if let Some(id) = failed.as_ref().or(unwatched.first()) {
             let heading = format!("run {} of {}", watched.len() + 1, watched.len() + unwatched.len());
-            tokio::select! {
-                shown = follow_if_kept(client, id, &heading, options) => shown?,
-                () = Box::pin(wait_for_failed_check(client, &report, &watched, id)), if options.fail_fast => {}
+            let should_interrupt = |current: &CommitReport| match options.fail_fast {
+                true => current
+                    .checks(&watched)
+                    .iter()
+                    .any(|check| check.has_failed() && !check.is_decided_by(id)),
+                false => unwatched_failure(current, &watched).is_some_and(|other| other != *id),
+            };
+            let can_interrupt = options.fail_fast || shows_failures_first && failed.is_none();
+
+            let is_done = tokio::select! {
+                shown = follow_if_kept(client, id, &heading, options) => shown.map(|()| true)?,
+                () = Box::pin(wait_until(client, &report, should_interrupt)), if can_interrupt => options.fail_fast,
+            };
+            if is_done {
+                watched.insert(id.clone());
             }
-            watched.insert(id.clone());
             idle_since = Instant::now();
         } else if has_open_run || has_pending_delivery && idle_since.elapsed() < wait {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -134,24 +149,27 @@ async fn show_first_failure(
     }
 }
 
-/// Returns once a check has failed that the run `shown` does not decide. Ignores errors, because the stream of that
-/// run notices when the cluster is gone.
-async fn wait_for_failed_check(
-    client: &Client,
-    report: &CommitReport,
-    watched: &BTreeSet<String>,
-    shown: &str,
-) {
+/// Returns a run that has ended in failure, and that was not shown yet.
+fn unwatched_failure(report: &CommitReport, watched: &BTreeSet<String>) -> Option<String> {
+    let checks = report.checks(watched);
+    let runs =
+        checks.iter().filter(|check| check.has_failed()).filter_map(|check| check.workflow.run.as_ref());
+    let mut ended = runs.filter(|run| run.outcome.is_some() && !run.removed);
+    ended.find(|run| !watched.contains(&run.id)).map(|run| run.id.clone())
+}
+
+/// Returns once the commit's report meets the condition. Ignores errors, because the stream of the run on the screen
+/// notices when the cluster is gone.
+async fn wait_until(client: &Client, report: &CommitReport, condition: impl Fn(&CommitReport) -> bool) {
     loop {
         tokio::time::sleep(FAILURE_INTERVAL).await;
-        let Ok(current) = report.fetch_again(client).await else { continue };
-        if current.checks(watched).iter().any(|check| check.has_failed() && !check.is_decided_by(shown)) {
+        if report.fetch_again(client).await.is_ok_and(|current| condition(&current)) {
             return;
         }
     }
 }
 
-/// Returns the position of a run from `start` on, once it has failed. Ignores errors as [`wait_for_failed_check`] does.
+/// Returns the position of a run from `start` on, once it has failed. Ignores errors as [`wait_until`] does.
 async fn wait_for_failed_run(client: &Client, runs: &[RunView], start: usize) -> usize {
     loop {
         tokio::time::sleep(FAILURE_INTERVAL).await;

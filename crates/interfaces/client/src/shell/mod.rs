@@ -95,7 +95,7 @@ pub async fn release(client: &Client, target: &TargetArgs, json: bool) -> Result
 /// Finds the jobs that are meant, at least one. Of a run or a matrix, those are the kept jobs, or else the running ones.
 /// Without any, the cluster's refusal for the first job says why.
 async fn select_jobs(client: &Client, target: &TargetArgs, takes_many: bool) -> Result<Vec<JobId>, Failure> {
-    let (target, attempt) = target.resolve(client).await?;
+    let (target, attempt) = target.resolve_preferring(client, |run| run.outcome.is_none()).await?;
     let run = run_view::fetch(client, target.run()).await?;
     let mut jobs = target.jobs(&run)?;
     let is_kept = |job: &JobView| job.kept_until.is_some();

@@ -117,6 +117,7 @@ pub fn slots(busy: u16, total: u16) -> Markup {
                 @if square < busy.div_ceil(each) { i.busy {} } @else { i {} }
             }
         }
+        span.muted aria-hidden="true" { (busy) " of " (total) " busy" }
     }
 }
 

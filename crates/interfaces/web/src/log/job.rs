@@ -88,6 +88,7 @@ impl JobPage<'_> {
                 }
             }
             @if let Some(reason) = reason { p #reason .notice.(status.class()) { span { (self.cause()) (reason) @if let Some(kind) = &self.kind { br; (kind) } } } }
+            @if status == Status::Failed { @for warning in queries.warnings(shown.job.run) { p.notice.held { (warning) } } }
             @if let Some(why) = &self.why { (why::cards(visit, why)) }
             (tabs::links_to(shown.job.run))
             div #job { section.card.log aria-label="Log" { (log) } (self.neighbours()) }

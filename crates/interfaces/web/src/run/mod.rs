@@ -153,7 +153,7 @@ impl<'a> RunPage<'a> {
             p.notice.held {
                 span {
                     b { (job_name(job)) } " needs approval"
-                    @if !name.is_empty() { " for the environment " b { (name) } }
+                    @if !name.is_empty() && name != job_name(job) { " for the environment " b { (name) } }
                     "."
                     @if queries.is_risky_repeat(id) { " It may have run before the restore, and a newer commit may be deployed." }
                     @if !self.view.inputs.is_empty() { " Check its " a href="#inputs" { "inputs" } " first." }

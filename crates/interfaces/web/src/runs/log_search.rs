@@ -2,13 +2,14 @@
 
 use api::dto::log_search::{LogSearch, LogSearchProgress, LogSearchView, SearchedLogView};
 use api::operations::log_search::SearchLogs;
+use api::query::RunQueries;
 use api::{Answer, Problem};
 use domain::JobId;
 use maud::{Markup, html};
 
 use super::choice;
 use crate::deletion::{self, Part};
-use crate::fragments::run_link;
+use crate::fragments::{run_label, run_link};
 use crate::html::{Page, Section, assets};
 use crate::visit::{Form, Visit, non_empty, parse};
 
@@ -102,12 +103,12 @@ async fn results(visit: &Visit, form: &Form, found: &LogSearchView) -> Result<Ma
         }
         ul #found.rows.card {
             @for unread in &found.unread {
-                li.padded { (log_heading(visit, &unread.log)) div.run-failure { "Not searched: " (unread.reason) } }
+                li.padded { (log_heading(visit, &queries, &unread.log)) div.run-failure { "Not searched: " (unread.reason) } }
             }
             @for (one, job) in found.matches.iter().zip(jobs) {
                 li.padded {
                     div.found-log {
-                        div { (log_heading(visit, &one.log)) }
+                        div { (log_heading(visit, &queries, &one.log)) }
                         (deletion::button(&queries, job.run, &Part::Log(job), "Delete log"))
                     }
                     @for line in &one.lines {
@@ -127,9 +128,11 @@ fn log_url(log: &SearchedLogView) -> String {
     format!("/jobs/{}?attempt={}", log.job, log.attempt)
 }
 
-fn log_heading(visit: &Visit, log: &SearchedLogView) -> Markup {
+fn log_heading(visit: &Visit, queries: &RunQueries, log: &SearchedLogView) -> Markup {
+    let run = log.run.parse().ok().and_then(|id| Some((id, queries.run(id)?)));
+    let name = run.map_or_else(|| log.run_name.clone(), |(id, run)| run_label(queries, id, run));
     html! {
-        a.name href={ "/runs/" (log.run) } { (log.run_name) } " / " a.name href=(log_url(log)) { (log.job_key) }
+        a.name href=(log_url(log)) { (log.job_key) } " in " a href={ "/runs/" (log.run) } { (name) }
         span.muted { @if log.attempt > 1 { " · attempt " (log.attempt) } " · " (visit.time(log.created_at)) }
     }
 }

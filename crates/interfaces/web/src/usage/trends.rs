@@ -24,7 +24,7 @@ struct Bar {
 }
 
 pub(super) fn seconds(seconds: u64) -> String {
-    duration::format(seconds.saturating_mul(1000))
+    if seconds == 0 { "under 1s".to_owned() } else { duration::format(seconds.saturating_mul(1000)) }
 }
 
 /// In tenths of a percent. None if no attempt is known to have succeeded or failed.

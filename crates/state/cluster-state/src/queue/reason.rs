@@ -117,11 +117,16 @@ impl fmt::Display for WaitReason {
                 write!(f, "no live node has the labels {labels} (node.labels in its configuration)")
             }
             Self::MissingLabels { wanted, advice } => {
-                write!(
-                    f,
-                    "{}. The job fails after 24 hours in the queue; to skip or fail such jobs at once, list the \
+                write!(f, "{}. ", Self::NoLabels { wanted: wanted.clone() })?;
+                if let Some(meant) = advice.meant_label() {
+                    write!(f, "Did you mean {meant}? ")?;
+                } else if let Some(label) = advice.unknown_label().filter(|_| wanted.iter().count() > 1) {
+                    write!(f, "No node has {label} at all. ")?;
+                }
+
+                f.write_str(
+                    "The job fails after 24 hours in the queue; to skip or fail such jobs at once, list the \
                      label under [missing_labels] in `troupe queue policy`",
-                    Self::NoLabels { wanted: wanted.clone() }
                 )?;
                 advice.command().iter().try_for_each(|command| write!(f, ". To use the nearest label: {command}"))
             }

@@ -136,6 +136,10 @@ impl RunQueries {
         self.state.count_unserved_jobs(run)
     }
 
+    pub fn warnings(&self, run: RunId) -> impl Iterator<Item = &str> {
+        self.state.warnings.get(&run).into_iter().flat_map(|all| all.iter()).map(|warning| &**warning)
+    }
+
     /// Says what may reach the jobs of a run beyond its own code, for whoever approves one of them.
     pub fn review_warnings(&self, run: RunId) -> Vec<String> {
         self.state.influences_around(run).iter().map(ToString::to_string).collect()
