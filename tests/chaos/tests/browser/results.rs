@@ -46,6 +46,21 @@ async fn reader_sees_all_causes_searches_a_log_and_opens_an_isolated_report() {
     assert!(audit.faults.is_empty(), "{}", audit.faults.join("\n"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn green_run_of_eight_jobs_fits_a_laptops_screen() {
+    let site = Site::with_nodes(1).await;
+    let job = |number| format!("  job-{number}: {{ runs-on: linux, steps: [run: 'true'] }}\n");
+    let git = GitServer::start(&format!("on: push\njobs:\n{}", String::from_iter((1..=8).map(job)))).unwrap();
+    register(&site.cluster, &git).await;
+    let run = site.push(&git, "Add sums").await;
+    assert_eq!(site.cluster.finished(0, &run).await["outcome"], "succeeded");
+
+    site.sign_in(0, &format!("/runs/{run}")).await;
+    site.browser.resize(DESKTOP).await;
+    site.browser.wait("all('.jobs > li').length == 8").await;
+    assert_eq!(site.browser.eval("document.documentElement.scrollHeight <= innerHeight").await, true);
+}
+
 async fn scroll_through_the_log(browser: &Browser) {
     browser.wait(&format!("{} && {}", on_screen("#L3001.chosen"), on_screen("#L2995"))).await;
     assert_eq!(browser.eval("all('#L2500, #L3900').length").await, 0);

@@ -5,6 +5,8 @@ use domain::{Annotation, AnnotationLevel};
 
 /// Begins the name of each file in which Troupe gives a reused step its problem matchers back.
 pub const OWN_MATCHER_FILE: &str = "troupe-matcher-";
+/// Begins a line in which a built-in action masks a value. The log leaves such a line out.
+pub const OWN_MASK: &str = "::add-mask by=troupe::";
 
 /// Maximum length of an annotation's message. `MAX_NAME_CHARS` limits its title and file name.
 pub(super) const MAX_MESSAGE_CHARS: usize = 4096;

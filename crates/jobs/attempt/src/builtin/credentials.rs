@@ -86,7 +86,7 @@ impl Credentials {
             storage::traced::blocking(move || stored.store(&root)).await.map_err(CheckoutError::Login)?;
         }
         let login = STANDARD.encode(login);
-        ctx.output.write_line(&format!("::add-mask::{login}")).await;
+        ctx.output.write_line(&format!("{}{login}", workflow::steps::commands::OWN_MASK)).await;
         let section = format!("http \"{}/\"", server_url(&origin));
         let config = git_config(&section, "extraheader", &format!("Authorization: Basic {login}"));
         Ok(PushConfig { origin, config })

@@ -383,6 +383,14 @@ mod tests {
     }
 
     #[test]
+    fn mask_of_a_built_in_action_leaves_no_line() {
+        let whole = format!("one\n{}tok-en\nthen tok-en\n", workflow::steps::commands::OWN_MASK);
+        for cuts in 1..whole.len() + 1 {
+            assert_eq!(text(&mut Filter::default(), &whole, cuts), "one\nthen ***\n", "{cuts}");
+        }
+    }
+
+    #[test]
     fn commands_are_heard_until_they_are_stopped() {
         let whole = b"::error::one\n::debug::hidden\n::stop-commands::T\n::error::no\n::T::\nx ::error::no\n::notice::two";
         for cuts in 1..whole.len() + 1 {

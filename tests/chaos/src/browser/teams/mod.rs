@@ -343,8 +343,8 @@ impl Story {
             async || http.get(&url).bearer_auth(token.as_str().unwrap()).send().await.unwrap().status();
 
         // Signing in renews the roles, so the removal comes at the worst time.
-        person.click(".account summary", "").await;
-        person.click("button", "Sign out").await;
+        person.browser.click(".account summary", "").await;
+        person.click(".account button", "Sign out").await;
         person.forget_steps();
         person.click("a", "Sign in with gitea").await;
         person.print_steps("to sign in again");

@@ -64,6 +64,10 @@ impl Filter {
             Command::AddMatcher(file) if file.contains(commands::OWN_MATCHER_FILE) => {
                 scan.hide(HiddenRange { from, to: scan.pos, is_removed: true });
             }
+            Command::Mask(secret) if line.starts_with(commands::OWN_MASK) => {
+                scan.hide(HiddenRange { from, to: scan.pos, is_removed: true });
+                self.add_mask(secret);
+            }
             Command::Mask(secret) => {
                 // If the command has properties, the value's position is unknown, so the whole line is
                 // hidden.
