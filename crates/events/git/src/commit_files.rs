@@ -102,17 +102,14 @@ impl Mirrors {
         let dir = self.dir(repo);
         let git = Git::new(&dir, self.fetch_timeout);
         let Some(start) = self.merge_base(&dir, base, commit).await else { return Ok(Vec::new()) };
-        let (before, after) = tokio::try_join!(
-            list_workflow_directories(&git, &start),
-            list_workflow_directories(&git, commit)
-        )?;
-        let Some((_, old_records)) = first_directory(&before) else { return Ok(Vec::new()) };
+        let (before, after) =
+            tokio::try_join!(workflow_paths(&git, &start), list_workflow_directories(&git, commit))?;
         let (folder, records) = first_directory(&after).unwrap_or_default();
 
         let file_name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
         let read = Vec::from_iter(workflow_files(&records).iter().map(|(path, ..)| file_name(path)));
         let mut hidden = Vec::new();
-        for (path, ..) in workflow_files(&old_records).into_iter().take(MAX_WORKFLOW_FILES) {
+        for path in before.into_iter().take(MAX_WORKFLOW_FILES) {
             if read.contains(&file_name(&path)) || self.read_file(repo, commit, &path).await?.is_none() {
                 continue;
             }

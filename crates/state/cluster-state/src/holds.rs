@@ -48,6 +48,13 @@ impl HoldReason {
 }
 
 impl ClusterState {
+    /// Returns whether a job is held, and a reviewer's approval is what it needs next.
+    #[must_use]
+    pub fn needs_review(&self, id: JobId) -> bool {
+        self.jobs.get(&id).is_some_and(|job| job.state == JobState::Held)
+            && self.hold_reason(id) == Some(HoldReason::Review)
+    }
+
     /// Returns why a job whose needs have finished is held, or None if it may start.
     #[must_use]
     pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_state::{ClusterState, HoldReason, WaitExplainer};
-use domain::{JobId, JobState, PinnedAction, Run, RunId, Timestamp};
+use cluster_state::{ClusterState, WaitExplainer};
+use domain::{JobId, PinnedAction, Run, RunId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -291,10 +291,7 @@ impl RunView {
             paused_at: pause.and_then(|pause| time(pause.at)),
             paused_by: pause.map(|pause| pause.sender.clone()),
             needs_approval: state.unapproved.contains(&id),
-            needs_review: run.outcome.is_none()
-                && state.jobs_of(id).any(|(id, job)| {
-                    job.state == JobState::Held && state.hold_reason(id) == Some(HoldReason::Review)
-                }),
+            needs_review: run.outcome.is_none() && state.jobs_of(id).any(|(id, _)| state.needs_review(id)),
             approved_by: state.approved.get(&id).map(ToString::to_string),
             warnings: state
                 .warnings

@@ -4,9 +4,9 @@ use api::dto::{CommitList, DeploymentPreview, dispatch_inputs};
 use api::operations::deployments::PreviewDeployment;
 use api::query::RunQueries;
 use api::{Answer, Code, Problem};
-use cluster_state::{HoldReason, RerunScope};
+use cluster_state::RerunScope;
 use common::text::{count, shorten};
-use domain::{JobId, JobState, Right, Run};
+use domain::{JobId, Right, Run};
 use maud::{Markup, html};
 
 use super::{describe, describe_rules, url_of};
@@ -178,7 +178,7 @@ impl<'a> Review<'a> {
             };
             return Some(html! { (capitalized(&refusal.detail)) ". " (run_link(queries, self.job.run)) });
         }
-        if job.state != JobState::Held || queries.hold_reason(self.job) != Some(HoldReason::Review) {
+        if !queries.needs_review(self.job) {
             return Some(
                 html! { "This job does not wait for approval. " (job_status(queries, self.job, job).pill()) },
             );

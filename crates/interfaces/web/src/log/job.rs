@@ -3,9 +3,9 @@
 use api::dto::WhyView;
 use api::dto::network_records::NetworkRecordView;
 use api::query::RunQueries;
-use cluster_state::{HoldReason, RerunScope};
+use cluster_state::RerunScope;
 use common::text::{one_line, shorten};
-use domain::{Attempt, AttemptId, Job, JobForm, JobId, JobState, Run};
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, Run};
 use maud::{Markup, html};
 
 use crate::deletion::{self, Part};
@@ -66,9 +66,7 @@ impl JobPage<'_> {
         let can_rerun = run.outcome.is_some() && queries.jobs_to_rerun(shown.job.run, scope).is_ok();
         let has_finished_log =
             job.outcome().is_some() && job.attempts > 0 && queries.log_removal(shown).is_none();
-        let may_approve = job.state == JobState::Held
-            && queries.hold_reason(shown.job) == Some(HoldReason::Review)
-            && queries.check_reviewer(shown.job, true).is_ok();
+        let may_approve = queries.needs_review(shown.job) && queries.check_reviewer(shown.job, true).is_ok();
         let has_ended = self.attempt().is_some_and(|attempt| attempt.outcome.is_some());
         let body = html! {
             p.crumbs.muted {

@@ -1,6 +1,5 @@
 //! Lists a run's jobs, each with a bar for its time. Matrices and called workflows are groups that fold.
 
-use cluster_state::HoldReason;
 use common::text::{count, shorten};
 use domain::{Attempt, Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
@@ -143,9 +142,7 @@ impl RunPage<'_> {
         }
 
         // The notice above the list says who must approve, and has the button.
-        let needs_review =
-            job.state == JobState::Held && self.queries.hold_reason(id) == Some(HoldReason::Review);
-        let reason = if needs_review { Some("waits for approval") } else { self.reason(id) };
+        let reason = if self.queries.needs_review(id) { Some("waits for approval") } else { self.reason(id) };
         html! {
             (status.icon())
             span.grow {

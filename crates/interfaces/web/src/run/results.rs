@@ -156,7 +156,7 @@ impl RunPage<'_> {
                 .await
                 .ok()?
         };
-        join_all(Vec::from_iter(all.iter().take(MAX_REPORTS).map(|one| find(one)))).await
+        join_all(Vec::from_iter(all.iter().take(MAX_REPORTS).map(&find))).await
     }
 
     pub(super) async fn artifacts(&self) -> Result<Artifacts, Problem> {

@@ -136,6 +136,10 @@ impl RunQueries {
         self.state.count_unserved_jobs(run)
     }
 
+    pub fn needs_review(&self, job: JobId) -> bool {
+        self.state.needs_review(job)
+    }
+
     pub fn warnings(&self, run: RunId) -> impl Iterator<Item = &str> {
         self.state.warnings.get(&run).into_iter().flat_map(|all| all.iter()).map(|warning| &**warning)
     }
