@@ -86,6 +86,13 @@ async fn nightly_success_is_not_the_last_pass_of_failing_pushes() {
     let runs = browser.page("/runs").await;
     assert_has(&runs, &[">schedule<"]);
     assert!(!runs.contains(cron), "a scheduled run is named after its workflow");
+
+    let scheduled = team.node.run_until(|run| run["event"] == "schedule").await;
+    assert_eq!(scheduled["title"], cron, "scripts read the schedule here");
+    assert_eq!(scheduled["display_title"], scheduled["name"]);
+    let shown = team.cli(&format!("run view {}", id(&scheduled))).await.text();
+    let with_cron = Vec::from_iter(shown.lines().filter(|line| line.contains(cron)));
+    assert!(matches!(with_cron[..], [line] if line.starts_with("schedule:")), "{shown}");
     team.node.stop().await;
 }
 

@@ -61,7 +61,13 @@ pub fn label(run: &RunView) -> String {
 #[must_use]
 pub fn summary(run: &RunView) -> String {
     let name = run.repo.as_ref().map(|_| label(run)).unwrap_or_default();
-    format!("{name} {} ({}) {}", run.name, status(run), run.title).trim().to_owned()
+    format!("{name} {} ({}) {}", run.name, status(run), title(run)).trim().to_owned()
+}
+
+/// Returns the title that the pages show.
+#[must_use]
+pub fn title(run: &RunView) -> &str {
+    run.display_title.as_ref().unwrap_or(&run.title)
 }
 
 /// Returns the run's outcome, or its state while it has none.

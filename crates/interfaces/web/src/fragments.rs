@@ -65,13 +65,10 @@ pub(super) fn job_name(job: &Job) -> &str {
 }
 
 pub(super) fn run_title(run: &Run) -> String {
-    // A scheduled run without a `run-name` has its cron expression as its title.
-    let is_cron = |title: &str| run.event.kind == EventKind::Schedule && title == run.event.title;
-    let titles = [&*run.title, &run.event.title, short_workflow(&run.name), &run.path];
-    shorten(
-        titles.into_iter().find(|title| !title.trim().is_empty() && !is_cron(title)).unwrap_or("Run"),
-        120,
-    )
+    let title = run.display_title();
+    let own_title = if title == &*run.name { "" } else { title };
+    let titles = [own_title, short_workflow(&run.name), &run.path];
+    shorten(titles.into_iter().find(|title| !title.trim().is_empty()).unwrap_or("Run"), 120)
 }
 
 pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> {

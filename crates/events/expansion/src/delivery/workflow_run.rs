@@ -20,7 +20,7 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -
     let workflow_run = json!({
         "id": facts.run_id.parse::<u64>().map_or_else(|_| json!(facts.run_id), |number| json!(number)),
         "name": &*run.name,
-        "display_title": &*run.title,
+        "display_title": run.display_title(),
         "path": &*run.path,
         "workflow_id": workflow_id(&run.path),
         "run_number": facts.run_number,

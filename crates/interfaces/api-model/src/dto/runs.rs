@@ -137,8 +137,12 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("enum" = names::TRUST_LEVELS))]
     pub trust: Option<String>,
-    /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
+    /// Title of the run: the workflow's `run-name`, or the first line of the commit message. A scheduled run without
+    /// a `run-name` has its cron expression here.
     pub title: String,
+    /// The title to show, if that differs from `title`: a scheduled run is named after its workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub display_title: Option<String>,
     /// ID of the run that `workflow_run` has started this one after; missing for other events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<String>,
@@ -249,6 +253,7 @@ impl RunView {
     pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let pause = state.paused_runs.get(&id);
         let github_run_number = state.github_run_number(id, run);
+        let title = if run.title.is_empty() { &run.event.title } else { &*run.title };
         Self {
             id: id.to_string(),
             number: run.number,
@@ -268,7 +273,8 @@ impl RunView {
             github_run_number,
             github_run_attempt: github_run_number.map(|_| state.github_run_attempt(id)),
             trust: run.repo.map(|_| run.event.trust().as_str().to_owned()),
-            title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
+            title: title.to_owned(),
+            display_title: Some(run.display_title()).filter(|shown| *shown != title).map(str::to_owned),
             sender: run.event.sender.clone(),
             delivery: run.delivery.map(|id| id.to_string()),
             rerun_of: run.rerun_of.map(|id| id.to_string()),

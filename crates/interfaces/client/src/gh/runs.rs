@@ -99,7 +99,7 @@ pub fn describe_run(run: &RunView, addr: &str) -> Value {
         "conclusion": conclusion(run.outcome.as_deref()),
         "createdAt": time(run.run_attempts.first().map_or(run.created_at, |first| first.created_at)),
         "databaseId": id.map_or_else(|| json!(run.id), Value::from),
-        "displayTitle": run.title,
+        "displayTitle": crate::run_view::title(run),
         "event": run.event,
         "headBranch": run.pull_request.as_ref().map_or(own_branch.unwrap_or(&run.git_ref), |pull| &pull.branch),
         "headSha": run.commit,

@@ -8,7 +8,7 @@ use super::latest_attempts;
 use crate::api_client::Reply;
 use crate::gh::{self, fields};
 use crate::pagination::{self, Limit, ListFormat};
-use crate::run_view::{branch, label, status};
+use crate::run_view::{branch, label, status, title};
 use crate::{Client, Failure, checkout_repo, hints, output, table, times, workflows};
 use api_model::dto::RunView;
 use api_model::operations::editions::GetEditions;
@@ -205,9 +205,10 @@ async fn note_narrow_search(client: &Client, repo: Option<String>) {
 }
 
 fn row_for_terminal(run: RunView) -> Vec<String> {
-    let title = match run.title.char_indices().nth(MAX_TITLE_CHARS) {
-        Some((end, _)) => format!("{}…", &run.title[..end]),
-        None => table::or_dash(Some(&run.title)),
+    let whole_title = title(&run);
+    let title = match whole_title.char_indices().nth(MAX_TITLE_CHARS) {
+        Some((end, _)) => format!("{}…", &whole_title[..end]),
+        None => table::or_dash(Some(whole_title)),
     };
     let took = times::elapsed(run.created_at, run.finished_at);
     let created = times::relative(run.created_at);

@@ -131,6 +131,9 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
     let merge_commit = run.merge_commit.as_ref().filter(|merge| **merge != run.commit);
     let merged = merge_commit.map(|merge| format!(", built as the merge {}", short_commit(merge)));
     let commit = format!("{}{}", short_commit(&run.commit), merged.unwrap_or_default());
+    let title_is_cron = run.event == "schedule" && run.display_title.is_some();
+    let title = if title_is_cron { "" } else { &run.title };
+
     table::print_fields(&[
         ("run", run.id.clone()),
         ("repo", run.repo.clone().unwrap_or_default()),
@@ -145,12 +148,13 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ),
         ("build", format_build(run)),
         ("event", joined(&[("", &run.event), (" of ", &run.git_ref), (" by ", &run.sender)])),
+        ("schedule", if title_is_cron { &run.title } else { "" }.to_owned()),
         ("trial", if run.trial { "of a working tree" } else { "" }.to_owned()),
         ("shadow", if run.shadow { "counts only for the comparison with the forge" } else { "" }.to_owned()),
         ("pull request", run.pull_request.as_ref().map(format_pull_request).unwrap_or_default()),
         ("inputs", lines(run.inputs.iter().map(|(name, value)| format!("{name}={value}")))),
         ("trust", run.trust.as_deref().unwrap_or_default().replace('_', " ")),
-        ("commit", joined(&[("", &commit), (" ", &run.title)])),
+        ("commit", joined(&[("", &commit), (" ", title)])),
         ("delivery", run.delivery.clone().unwrap_or_default()),
         ("rerun of", format_rerun(run)),
         ("rolls back", run.rollback.as_ref().map(format_rollback).unwrap_or_default()),

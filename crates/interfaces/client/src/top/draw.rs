@@ -175,7 +175,7 @@ fn run_list(snapshot: &Snapshot, now: u64) -> PaneContent {
             text(run_view::branch(run)),
             elapsed_cell(run.created_at, run.finished_at.unwrap_or(now)),
             elapsed_cell(run.created_at, now),
-            text(&run.title),
+            text(run_view::title(run)),
         ]
     };
     let open = snapshot.runs.iter().filter(|run| run.outcome.is_none()).count();

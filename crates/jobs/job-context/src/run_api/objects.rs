@@ -134,7 +134,7 @@ impl Objects<'_> {
         });
         let own = json!({
             "name": &*run.name,
-            "display_title": &*run.title,
+            "display_title": run.display_title(),
             "run_number": facts.run_number,
             "event": event.kind.as_str(),
             "status": self.run_status(id, run),

@@ -8,7 +8,9 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::split_record::split_record;
-use crate::{Concurrency, DeliveryId, Event, Fence, Outcome, RepoId, RunId, SinceFormat, Timestamp};
+use crate::{
+    Concurrency, DeliveryId, Event, EventKind, Fence, Outcome, RepoId, RunId, SinceFormat, Timestamp,
+};
 
 split_record! {
     /// A run's record. Dereferences to its [`RunKind`].
@@ -108,6 +110,15 @@ pub struct Pause {
 }
 
 impl Run {
+    /// Returns the title to show. A scheduled run without a `run-name` stores its cron expression as its title, but
+    /// is named after its workflow, as on GitHub.
+    #[must_use]
+    pub fn display_title(&self) -> &str {
+        let title = if self.title.is_empty() { &self.event.title } else { &*self.title };
+        let is_cron = self.event.kind == EventKind::Schedule && title == self.event.title;
+        if is_cron { &self.name } else { title }
+    }
+
     /// Returns the run's number within its workflow (`github.run_number`).
     #[must_use]
     pub fn workflow_run_number(&self) -> u64 {

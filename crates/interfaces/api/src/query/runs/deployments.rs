@@ -377,7 +377,7 @@ impl RunQueries {
             name: job.name.to_string(),
             environment: job.environment.as_deref().unwrap_or_default().to_owned(),
             run_number: run.number,
-            title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
+            title: run.display_title().to_owned(),
             git_ref: run.event.git_ref.clone(),
             commit: run.event.commit.clone(),
             sender: self.sender_name(run.rerun_by.as_deref().unwrap_or(&run.event.sender)).to_owned(),
