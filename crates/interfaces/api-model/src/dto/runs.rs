@@ -253,7 +253,7 @@ impl RunView {
     pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let pause = state.paused_runs.get(&id);
         let github_run_number = state.github_run_number(id, run);
-        let title = if run.title.is_empty() { &run.event.title } else { &*run.title };
+        let title = run.stored_title();
         Self {
             id: id.to_string(),
             number: run.number,

@@ -110,11 +110,17 @@ pub struct Pause {
 }
 
 impl Run {
+    /// Returns the run's title, or its event's if the run has none.
+    #[must_use]
+    pub fn stored_title(&self) -> &str {
+        if self.title.is_empty() { &self.event.title } else { &self.title }
+    }
+
     /// Returns the title to show. A scheduled run without a `run-name` stores its cron expression as its title, but
     /// is named after its workflow, as on GitHub.
     #[must_use]
     pub fn display_title(&self) -> &str {
-        let title = if self.title.is_empty() { &self.event.title } else { &*self.title };
+        let title = self.stored_title();
         let is_cron = self.event.kind == EventKind::Schedule && title == self.event.title;
         if is_cron { &self.name } else { title }
     }

@@ -234,7 +234,7 @@ fn build_notification(
         number: run.number,
         workflow: truncate_field(if run.name.is_empty() { &run.path } else { &run.name }),
         path: truncate_field(&run.path),
-        title: truncate_field(if run.title.is_empty() { &run.event.title } else { &run.title }),
+        title: truncate_field(run.stored_title()),
         event: run.event.kind,
         git_ref: truncate_field(&event.git_ref),
         commit: truncate_field(&event.commit),
