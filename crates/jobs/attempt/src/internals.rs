@@ -6,6 +6,7 @@ pub mod action_inputs {
 
 pub mod blame {
     pub use crate::disk::blame::{Consumer, Room, find_suspects};
+    pub use crate::disk::guard::Trend;
 }
 
 pub mod budget {

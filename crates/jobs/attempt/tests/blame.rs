@@ -1,6 +1,6 @@
 //! Which attempt is blamed for a full disk.
 
-use attempt::internals::blame::{Consumer, Room, find_suspects};
+use attempt::internals::blame::{Consumer, Room, Trend, find_suspects};
 
 fn files(used: u64, grown: u64) -> Consumer {
     Consumer { used, grown, ..Consumer::default() }
@@ -25,6 +25,19 @@ fn nobody_is_blamed_for_what_others_write_or_within_a_reservation() {
     assert!(suspects(&[files(5000, 1), files(49, 49)], 0, 50).is_empty());
     let within = Consumer { reserved: 1000, ..files(900, 900) };
     assert_eq!(suspects(&[within, files(60, 60)], 0, 960), [1]);
+}
+
+#[test]
+fn attempt_that_writes_while_it_is_measured_is_still_blamed() {
+    let room = |free| Room { free, min_free: 100 };
+    let mut trend = Trend::default();
+    // The attempt writes 140 during this measurement, and its baseline includes them.
+    trend.note_survey(room(200), room(60), None);
+
+    let shrinkage = trend.note_survey(room(0), room(0), None);
+
+    assert_eq!(suspects(&[files(1000, 60)], 0, shrinkage), [0]);
+    assert!(suspects(&[files(1000, 10)], 0, shrinkage).is_empty(), "something else took most of the rest");
 }
 
 #[test]

@@ -61,8 +61,9 @@ struct Reading {
     holds_layers: bool,
 }
 
+/// How the room on one disk has changed.
 #[derive(Debug, Default)]
-struct Trend {
+pub struct Trend {
     /// The most room since the attempts' baselines were measured.
     most_free: u64,
     /// The last measurement, if it found the disk in trouble.
@@ -73,6 +74,24 @@ struct Trend {
 struct Alarm {
     room: Room,
     pause_end: Instant,
+}
+
+impl Trend {
+    /// Notes a measurement of the attempts, with the room before and after it. `pause` is set if the disk is in
+    /// trouble. Returns the space that the disk has lost since the last baselines.
+    pub fn note_survey(&mut self, before: Room, after: Room, pause: Option<Duration>) -> u64 {
+        let shrinkage = self.most_free.saturating_sub(after.free);
+        if let Some(pause) = pause {
+            self.last_alarm = Some(Alarm { room: before, pause_end: Instant::now() + pause });
+        }
+
+        // The new baselines may include what the attempts wrote during the measurement. If that space still counted
+        // as lost, no attempt's growth would explain it.
+        if !after.is_short() {
+            self.most_free = after.free;
+        }
+        shrinkage
+    }
 }
 
 impl Disks {
@@ -247,13 +266,13 @@ impl DiskGuard {
         // The attempts went on writing during the measurement.
         let mut after = self.read(attempts).await.into_iter();
         let Some((disk, is_alarming)) = after.find(|(disk, _)| disk.device == before.device) else { return };
+
+        let pause = is_alarming.then(|| SURVEY_PAUSE.max(began.elapsed() * SURVEY_PAUSE_FACTOR));
+        let shrinkage = trend.note_survey(before.room, disk.room, pause);
         if is_alarming {
-            let pause = SURVEY_PAUSE.max(began.elapsed() * SURVEY_PAUSE_FACTOR);
-            trend.last_alarm = Some(Alarm { room: before.room, pause_end: Instant::now() + pause });
-            self.judge(disk, trend.most_free.saturating_sub(disk.room.free), attempts, &usages);
+            self.judge(disk, shrinkage, attempts, &usages);
         }
         if !disk.room.is_short() {
-            trend.most_free = before.room.free;
             attempts.iter().zip(usages).for_each(|(attempt, usage)| attempt.set_baseline(disk.device, usage));
         }
     }
