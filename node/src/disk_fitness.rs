@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
 use attempt::ContainerWork;
-use storage::traced::blocking;
 use tokio::sync::watch;
+use traced::blocking;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 

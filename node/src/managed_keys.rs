@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
 use raft_store::{ClusterKeys, KeySource};
-use storage::traced::blocking;
+use traced::blocking;
 use transport::Files;
 use transport::ca::Signer;
 

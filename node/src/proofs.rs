@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use common::tasks::{PROOF_INTERVAL, SLOWEST_PROOF, Task, TaskBoard};
 use containers::ContainerEngine;
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 
 /// The file in a worker's data directory that is written and synced.
 const SYNC_FILE: &str = "sync-proof";

@@ -21,7 +21,6 @@ use sha2::{Digest, Sha256};
 use state_machine::Command;
 use tokio::sync::watch;
 
-use crate::clock::SharedClock;
 use crate::connection::Connector;
 use crate::disk::{self, Disk, SharedDisk, atomic_file};
 use crate::markers;
@@ -31,6 +30,7 @@ use crate::state_machine::RaftHandle;
 use crate::store::{Store, WeakStore, upgrade};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{self, Probe, Request, Response};
+use clock::SharedClock;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::authorization::Bearer;
-use crate::clock::{ClusterClock, SystemClock};
 use crate::connection::{Connection, Connector};
 use crate::disk::LocalDisk;
 use crate::disk_space::Space;
@@ -24,6 +23,7 @@ use crate::state_machine::View;
 use crate::status::Leadership;
 use crate::transport::Transport;
 use crate::wire::{RaftStatus, Request, Response};
+use clock::{ClusterClock, SystemClock};
 
 /// How often the client asks each node who the leader is.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);

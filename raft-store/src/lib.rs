@@ -10,7 +10,7 @@
 //!
 //! `bootstrap` forms a new cluster, and `members` changes who belongs to it. `quarantine` restricts a node
 //! whose log may have lost entries, until it has caught up. [`recovery`] and [`backup`] create a new cluster
-//! from what is left of an old one. [`disk`], [`transport`], [`clock`] and [`random`] are the ways to the
+//! from what is left of an old one. [`disk`], [`transport`], [`clock::Clock`] and [`random`] are the ways to the
 //! outside, which a simulation replaces.
 
 mod authorization;
@@ -19,7 +19,6 @@ mod bootstrap;
 mod changes;
 mod checkpoints;
 mod client;
-pub mod clock;
 mod connection;
 pub mod disk;
 mod disk_space;

@@ -9,12 +9,12 @@ use common::tasks::TaskBoard;
 use domain::{BootId, Edition, NodeId, NodeName};
 use openraft::{Config, SnapshotPolicy};
 
-use crate::clock::SharedClock;
 use crate::disk::SharedDisk;
 use crate::members::Voting;
 use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
 use crate::{LogDoubt, LogSizes};
+use clock::SharedClock;
 
 /// The intervals and timeouts of Raft.
 #[derive(Debug, Clone, Copy)]

@@ -32,7 +32,6 @@ use tokio_util::sync::CancellationToken;
 use crate::authorization::{
     Bearer, CheckedCommand, CommandGroup, CommandOrigin, PendingCommand, Sender, group,
 };
-use crate::clock::{Clock as _, ClusterClock, MAX_READING_TIME};
 use crate::connection::{CallError, Connection, Connector};
 use crate::disk_space::Space;
 use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
@@ -42,6 +41,7 @@ use crate::state_machine::{RaftHandle, View};
 use crate::status::{Leadership, until_replaced};
 use crate::types::{NodeAddress, Proposal};
 use crate::wire::{ProposalResult, Request, Response};
+use clock::{Clock as _, ClusterClock, MAX_READING_TIME};
 
 /// The maximum number of commands in a batch.
 pub const MAX_BATCH: usize = 1024;

@@ -10,8 +10,8 @@ use state_machine::{Command, Effect};
 use tokio::sync::{broadcast, watch};
 
 use crate::Store;
-use crate::clock::MAX_READING_TIME;
 pub use crate::{Leadership, NodeAddress, ProposeError};
+use clock::MAX_READING_TIME;
 
 /// One copy of the replicated state.
 pub trait Replica: Send + Sync + 'static {

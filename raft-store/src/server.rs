@@ -28,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::authorization::CommandOrigin;
-use crate::clock::ClusterClock;
 use crate::disk::blocking;
 use crate::disk_space::Space;
 use crate::members::{Members, MembersReply, MembersRequest};
@@ -41,6 +40,7 @@ use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
 use crate::wire::{self, Clocks, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
 use admission::is_allowed_for_guests;
+use clock::ClusterClock;
 pub(crate) use receive::SnapshotReceiver;
 
 /// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.

@@ -18,7 +18,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::authorization::Bearer;
 use crate::changes::Changes;
-use crate::clock::ClusterClock;
 use crate::connection::Connector;
 use crate::members::Members;
 use crate::options::Timings;
@@ -29,6 +28,7 @@ use crate::read_index::ReadQueue;
 use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, Status};
 use crate::{Space, View};
+use clock::ClusterClock;
 
 /// How long [`Store::catch_up`] waits. With the default timings, this covers an election.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(1500);

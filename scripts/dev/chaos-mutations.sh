@@ -21,7 +21,7 @@ source scripts/lib/common.sh
 readonly OUT=${1:-target/mutations}
 shift || true
 BUGS=("$@")
-# The bugs defined in `crates/base/faults/src/lib.rs`.
+# The bugs defined in `crates/state/faults/src/lib.rs`.
 ((${#BUGS[@]})) || BUGS=(no-fence-check lease-too-long adopt-by-name double-report reap-the-living)
 readonly BUGS
 # Faults that make nodes lose leases, because the bugs concern leases. Killing the Docker engine is left out:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a `troupe` binary in which tests can inject faults (crates/base/faults/src/lib.rs). Prints its path as the last
+# Builds a `troupe` binary in which tests can inject faults (crates/state/faults/src/lib.rs). Prints its path as the last
 # line.
 #
 #   scripts/dev/faulty-binary.sh [--unchecked]

@@ -19,7 +19,7 @@ USE = re.compile(r"^\s*(pub(?:\([^)]*\))? )?use ([^;]+);", re.MULTILINE)
 
 
 def product_crates() -> list[Path]:
-    return [ROOT / "node", ROOT / "actors", ROOT / "raft-store", *sorted((ROOT / "crates").glob("*/*"))]
+    return [*(ROOT / name for name in ("node", "workers", "actors", "raft-store")), *sorted((ROOT / "crates").glob("*/*"))]
 
 
 def product_text(path: Path) -> str:

@@ -21,9 +21,9 @@ use faults::{Bug, Point};
 use futures::FutureExt;
 use metrics::counter;
 use state_machine::{AttemptReport, Command, FreeSlot, Progress};
-use storage::traced::{blocking, spawn_blocking};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use traced::{blocking, spawn_blocking};
 
 use super::context::RunnerContext;
 use super::messages::SupervisorMessage;

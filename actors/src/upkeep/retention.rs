@@ -18,9 +18,9 @@ use domain::{Reply, Timestamp};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use state_machine::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns};
-use storage::traced::blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use traced::blocking;
 
 use crate::leader::LeaderContext;
 

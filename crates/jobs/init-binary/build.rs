@@ -12,8 +12,8 @@ const INPUTS: [&str; 6] = [
     "Cargo.toml",
     "crates/jobs/job-init/Cargo.toml",
     "crates/jobs/job-init/src",
-    "crates/jobs/job-protocol/Cargo.toml",
-    "crates/jobs/job-protocol/src",
+    "crates/base/job-protocol/Cargo.toml",
+    "crates/base/job-protocol/src",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

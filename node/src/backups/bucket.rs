@@ -9,8 +9,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use raft_store::backup::{BackupError, Contents};
 use replication::buckets::{Bucket, InvalidBucket};
 use storage::blobs::ByteStream;
-use storage::traced::spawn_blocking;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use traced::spawn_blocking;
 
 use super::folder::storage_failure;
 use super::{names, rotation};

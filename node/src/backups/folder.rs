@@ -13,7 +13,7 @@ use containers::eviction::DiskSpace;
 use domain::{BackupFailure, BackupFile, ClusterId};
 use raft_store::backup::{CapturedState, Contents};
 use replication::ClusterStorage;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::{names, rotation};
 

@@ -15,9 +15,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actors::gateway::{Answer, Handler, Rejection, Request};
+use clock::SystemClock;
 use domain::NodeName;
 use futures::future::BoxFuture;
-use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
 use secrets::Vault;

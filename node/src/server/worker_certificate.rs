@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use common::Backoff;
 use common::tasks::{Task, TaskBoard};
-use storage::traced::blocking;
 use tempfile::NamedTempFile;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use traced::blocking;
 use transport::{Files, Identity};
 use workers::protocol::PeerCa;
 use workers::{Uplink, requests};

@@ -1,12 +1,12 @@
 //! The jobs, the simulated runner that reports them, and the check that each one ran once.
 
+use clock::{Clock, SystemClock};
 use cluster_state::ClusterState;
 use domain::{
     AttemptId, Blob, BootId, Capacity, CopyLocation, Fence, Labels, LogIndex, NewJob, NewRun, NodeId,
     Outcome, Resources, RunId, SealedLog, SpecBytes, StepResult, Timestamp,
 };
 use raft_store::Store;
-use raft_store::clock::{Clock, SystemClock};
 use state_machine::{AttemptReport, Command, FinishAttempt, NodeRegistration, Progress};
 
 use crate::Result;

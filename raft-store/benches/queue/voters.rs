@@ -9,9 +9,9 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clock::SystemClock;
 use cluster_state::ClusterState;
 use domain::{NodeId, Release};
-use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{
     Bearer, Client, ClientOptions, Compaction, LogSizes, Options, Store, TOKEN_FILE, Timings, Voting,

@@ -7,8 +7,8 @@ use state_machine::{AdoptSettings, Command, Entry, RaiseRelease};
 
 use super::Members;
 use super::rules::LeaderView;
-use crate::clock::Clock as _;
 use crate::types::Proposal;
+use clock::Clock as _;
 
 impl Members {
     /// Raises the cluster's agreed release once all members support a later release.

@@ -11,7 +11,7 @@ use domain::{NodeId, Timestamp};
 
 use super::Members;
 use super::rules::{LeaderView, VotingRules};
-use crate::clock::Clock as _;
+use clock::Clock as _;
 
 impl Members {
     /// Removes at most one member that was admitted but never started, which frees its name.

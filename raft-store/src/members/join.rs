@@ -23,11 +23,11 @@ use transport::join::JoinConnection;
 use super::join_token::{JoinTicket, hash};
 use super::{Members, MembersError, MembersReply, MembersRequest};
 use crate::authorization::Bearer;
-use crate::clock::Clock as _;
 use crate::connection::Connection;
 use crate::outcome::ProposeError;
 use crate::store::Store;
 use crate::wire::{Request, Response};
+use clock::Clock as _;
 
 /// How long a member waits to apply the log entry that admits the joining node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);

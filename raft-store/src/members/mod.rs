@@ -65,13 +65,13 @@ pub(crate) use rules::VotingRules;
 pub use standing::Standing;
 pub(crate) use timekeeper::run as keep_time;
 
-use crate::clock::ClusterClock;
 use crate::connection::Connector;
 use crate::network::SpareConnections;
 use crate::options::Timings;
 use crate::state_machine::{RaftHandle, View};
 use crate::status::Leadership;
 use crate::types::{NodeAddress, TypeConfig};
+use clock::ClusterClock;
 use rules::{LeaderView, Peer};
 
 /// The handles and state that the membership tasks and request handlers share.

@@ -13,11 +13,11 @@ use state_machine::SetTime;
 use tokio::time::{Instant, timeout};
 
 use super::Members;
-use crate::clock::{Clock as _, MAX_READING_TIME, Reading, agree};
 use crate::connection::Connection;
 use crate::planted::{self, Bug};
 use crate::types::NodeAddress;
 use crate::wire::{Clocks, Request, Response};
+use clock::{Clock as _, MAX_READING_TIME, Reading, agree};
 
 /// The connections to the members whose clocks were read last, kept for the next round.
 type Connections = BTreeMap<u64, (NodeAddress, Connection)>;

@@ -17,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{Inner, Store, proofs};
-use crate::clock::ClusterClock;
 use crate::connection::Connector;
 use crate::disk::{self, SharedDisk};
 use crate::members::{self, AddressBook, JoinedCluster, Members, VotingRules};
@@ -35,6 +34,7 @@ use crate::{
     LogSizes, LogStore, Space, StateMachine, bootstrap, disk_space, markers, metrics, snapshot_trigger,
     startup_check,
 };
+use clock::ClusterClock;
 
 impl Store {
     /// Opens the log and the state, starts Raft, and serves links from other nodes. A new node also starts

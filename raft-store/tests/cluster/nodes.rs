@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clock::SystemClock;
 use cluster_state::ClusterState;
 use domain::{Edition, NodeId, TokenId};
 use fixtures::wait::{self, Wait};
-use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
 use sha2::{Digest, Sha256};

@@ -3,7 +3,6 @@
 mod address_book;
 mod changes;
 mod checkpoints;
-mod clock;
 mod disk_space;
 mod elections;
 mod encoding;

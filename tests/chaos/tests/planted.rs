@@ -1,4 +1,4 @@
-//! Bugs that can be planted (crates/base/faults/src/lib.rs) have the intended effect: it is visible from outside, and
+//! Bugs that can be planted (crates/state/faults/src/lib.rs) have the intended effect: it is visible from outside, and
 //! absent without the bug.
 
 use std::process::Command;

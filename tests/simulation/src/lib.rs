@@ -4,7 +4,6 @@
 
 pub mod bugs;
 mod clients;
-mod clock;
 pub mod counts;
 mod disk;
 mod faults;
@@ -18,5 +17,6 @@ mod operator;
 mod records;
 mod requests;
 mod trace;
+mod wall_clock;
 mod watch;
 pub mod world;

@@ -14,10 +14,10 @@ use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity
 use rand::Rng as _;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::clock::WallClock;
 use crate::disk::MemoryDisk;
 use crate::hangs;
 use crate::network::{Dial, SimNetwork};
+use crate::wall_clock::WallClock;
 
 /// Settings shared by all nodes.
 #[derive(Debug, Clone)]

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use clock::Clock;
 use domain::{NodeId, Reply, Timestamp, TokenId};
 use raft_store::Store;
-use raft_store::clock::Clock;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use state_machine::Command;

@@ -22,7 +22,8 @@ pub fn troupe() -> PathBuf {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let children = |folder: PathBuf| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let libraries = children(repository.join("crates")).flat_map(children);
-    let mut crates = libraries.chain(["actors", "node", "raft-store"].map(|name| repository.join(name)));
+    let mut crates =
+        libraries.chain(["actors", "node", "raft-store", "workers"].map(|name| repository.join(name)));
     let newer = crates.find_map(|folder| newer(&folder.join("src"), built));
     if let Some(source) = newer {
         panic!("{} is newer than {}; to do: cargo build -p node", source.display(), binary.display());

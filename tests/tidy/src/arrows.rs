@@ -98,7 +98,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("crates/jobs/container-options", &["domain"]),
     ("crates/events/git-url", &[]),
-    ("crates/state/clock", &["domain", "raft-store"]),
+    ("crates/state/clock", &["domain"]),
     ("crates/state/codec", &["domain"]),
     ("crates/base/common", &[]),
     (
@@ -124,7 +124,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ("crates/state/table", &[]),
     ("crates/base/egress", &[]),
     (
-        "crates/events/expansion",
+        "crates/intake/expansion",
         &[
             "clock",
             "cluster-state",
@@ -136,15 +136,14 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "job-context",
             "raft-store",
             "state-machine",
-            "storage",
             "workflow",
         ],
     ),
-    ("crates/base/faults", &["domain"]),
+    ("crates/state/faults", &["domain"]),
     ("crates/events/forge", &["domain"]),
     ("crates/events/forge-api", &["domain", "egress", "forge", "secrets"]),
     (
-        "crates/events/forge-sync",
+        "crates/intake/forge-sync",
         &[
             "clock",
             "cluster-state",
@@ -163,7 +162,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("crates/events/git", &["domain", "egress", "git-url", "safe-fs", "secrets"]),
     (
-        "crates/jobs/job-context",
+        "crates/intake/job-context",
         &[
             "clock",
             "cluster-state",
@@ -181,7 +180,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ("crates/state/history", &["cluster-state", "codec", "domain", "state-machine"]),
     ("crates/jobs/init-binary", &[]),
     ("crates/jobs/job-init", &["job-protocol"]),
-    ("crates/jobs/job-protocol", &[]),
+    ("crates/base/job-protocol", &[]),
     (
         "crates/jobs/job-services",
         &[
@@ -230,20 +229,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "crates/jobs/runner-image",
-        &[
-            "clock",
-            "cluster-state",
-            "containers",
-            "domain",
-            "egress",
-            "replication",
-            "state-machine",
-            "storage",
-        ],
+        &["clock", "cluster-state", "containers", "domain", "egress", "replication", "state-machine"],
     ),
     ("crates/base/safe-fs", &[]),
-    ("crates/base/secrets", &["domain"]),
-    ("crates/interfaces/sign-in", &["forge", "forge-api"]),
+    ("crates/state/secrets", &["domain"]),
+    ("crates/events/sign-in", &["forge", "forge-api"]),
     (
         "crates/output/storage",
         &[
@@ -259,10 +249,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("crates/output/traces", &["cluster-state", "codec", "domain", "egress", "state-machine"]),
+    ("crates/base/traced", &[]),
     ("crates/base/transport", &[]),
     ("crates/interfaces/web", &["api", "cluster-state", "codec", "domain", "storage", "workflow"]),
     (
-        "crates/jobs/workers",
+        "workers",
         &[
             "actors",
             "attempt",
@@ -280,7 +271,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("crates/events/workflow", &["domain"]),
-    ("raft-store", &["cluster-state", "codec", "domain", "planner", "state-machine", "transport"]),
+    ("raft-store", &["clock", "cluster-state", "codec", "domain", "planner", "state-machine", "transport"]),
     (
         "actors",
         &[
@@ -420,7 +411,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     // A project that jobs build.
     ("tests/chaos/languages/rust", &[]),
     // Runs real stores on simulated disks and networks.
-    ("tests/simulation", &["cluster-state", "domain", "planner", "raft-store", "state-machine"]),
+    ("tests/simulation", &["clock", "cluster-state", "domain", "planner", "raft-store", "state-machine"]),
     // Makes certificates without starting a process.
     ("tests/testbed", &["transport"]),
     ("tests/tidy", &[]),

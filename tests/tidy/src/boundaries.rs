@@ -70,7 +70,7 @@ const HOMES: &[Home] = &[
         places: &["crates/jobs/containers/src/docker.rs", "crates/jobs/containers/src/docker/"],
     },
     Home { library: "bincode", places: &["crates/state/codec/src/lib.rs"] },
-    Home { library: "ring::aead", places: &["crates/base/secrets/src/lib.rs"] },
+    Home { library: "ring::aead", places: &["crates/state/secrets/src/lib.rs"] },
     Home { library: "ractor_cluster", places: &["actors/src/gateway.rs", "actors/src/gateway/"] },
 ];
 
@@ -168,7 +168,7 @@ const RELEASE_TABLES: &[&str] = &[
     "crates/state/domain/src/edition.rs",
     "crates/state/domain/src/new_default.rs",
     "crates/state/cluster-state/src/options/table.rs",
-    "crates/jobs/workers/src/protocol.rs",
+    "workers/src/protocol.rs",
 ];
 
 /// Reports product code that names a release. `Release::FIRST` is allowed, because it stands for no capability.

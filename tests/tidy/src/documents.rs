@@ -138,7 +138,7 @@ pub fn promises(files: &[File]) -> Vec<Violation> {
 
 /// Reports scripts and other paths of this repository that the manual names but that do not exist.
 pub fn paths(files: &[File]) -> Vec<Violation> {
-    let roots = r"\.ci|\.config|actors|config|crates|docs|node|raft-store|scripts|tests";
+    let roots = r"\.ci|\.config|actors|config|crates|docs|node|raft-store|scripts|tests|workers";
     let pattern = regex(&format!(r"(?m)(?:^|[\s`<=])((?:{roots})/[\w./-]*)"));
     let known = paths_and_folders(files);
     let mut found = Vec::new();

@@ -8,6 +8,7 @@ mod arrows;
 pub mod boundaries;
 pub mod conventions;
 pub mod documents;
+pub mod floors;
 pub mod loops;
 pub mod manifests;
 pub mod modules;

@@ -37,8 +37,8 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     // The checks `quorum`, `nodes`, `workers` and `quarantine` find the outcome.
     "actors/src/gateway/sessions.rs",
     "actors/src/leader/supervisor.rs",
-    "crates/jobs/workers/src/hub/links.rs",
-    "crates/jobs/workers/src/uplink/mod.rs",
+    "workers/src/hub/links.rs",
+    "workers/src/uplink/mod.rs",
     "raft-store/src/bootstrap.rs",
     "raft-store/src/members/link_filter.rs",
     "raft-store/src/quarantine/",

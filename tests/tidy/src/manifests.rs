@@ -9,7 +9,7 @@ use crate::violation::Violation;
 use toml::{Table, Value};
 
 /// Crates that depend on no other, and that every crate may use.
-const SHARED: &[&str] = &["common", "fixtures"];
+const SHARED: &[&str] = &["common", "fixtures", "traced"];
 
 /// Libraries that a crate must not depend on, except as development dependencies. `deny.toml` defines which
 /// crate may use which library.
@@ -28,14 +28,14 @@ const NEVER: &[(&str, &[&str])] = &[
     ("crates/jobs/attempt", NO_ACTORS),
     ("crates/interfaces/client", NO_ACTORS),
     ("crates/jobs/containers", NO_ACTORS),
-    ("crates/events/expansion", NO_ACTORS),
+    ("crates/intake/expansion", NO_ACTORS),
     ("crates/events/forge-api", NO_ACTORS),
-    ("crates/events/forge-sync", NO_ACTORS),
+    ("crates/intake/forge-sync", NO_ACTORS),
     ("crates/events/git", NO_ACTORS),
-    ("crates/jobs/job-context", NO_ACTORS),
+    ("crates/intake/job-context", NO_ACTORS),
     ("crates/output/storage", NO_ACTORS),
-    ("crates/base/secrets", NO_ACTORS),
-    ("crates/interfaces/sign-in", NO_ACTORS),
+    ("crates/state/secrets", NO_ACTORS),
+    ("crates/events/sign-in", NO_ACTORS),
 ];
 
 const NO_ACTORS: &[&str] = &["openraft", "ractor", "ractor_cluster", "warp"];

@@ -1,7 +1,9 @@
 //! Runs all rules on the files of this repository.
 
 use tidy::tree::{self, File};
-use tidy::{Violation, boundaries, conventions, documents, loops, manifests, modules, report, skips, texts};
+use tidy::{
+    Violation, boundaries, conventions, documents, floors, loops, manifests, modules, report, skips, texts,
+};
 
 fn check(rule: impl Fn(&[File]) -> Vec<Violation>) {
     let files = tree::files().expect("failed to read the files of the repository");
@@ -83,6 +85,11 @@ fn every_debug_assertion_runs() {
 #[test]
 fn dependencies_between_crates_are_allowed() {
     check_each(manifests::arrows);
+}
+
+#[test]
+fn no_crate_uses_a_higher_floor() {
+    check(|_| floors::order());
 }
 
 #[test]

@@ -12,8 +12,8 @@ use futures::stream::BoxStream;
 use git::Mirrors;
 use replication::ClusterStorage;
 use runner_image::RunnerImages;
-use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
+use traced::spawn_blocking;
 
 use crate::agent_executor::{AgentExecutor, AgentMachine, DriverOptions};
 use crate::container_executor::{ContainerExecutor, ContainerMachine};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use http::{HeaderName, StatusCode};
 use sha2::{Digest, Sha256};
-use storage::traced::blocking;
 use tempfile::NamedTempFile;
+use traced::blocking;
 
 use crate::Job;
 use crate::error::{Error, Limit};

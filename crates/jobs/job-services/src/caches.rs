@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use storage::blobs::{Blobs, Source};
 use storage::caches::key;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::Job;
 use crate::error::{Error, Limit};

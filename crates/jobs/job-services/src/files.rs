@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
 use storage::blobs::{BLOCK_BYTES, ByteStream};
-use storage::traced::blocking;
+use traced::blocking;
 
 fn blocks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;

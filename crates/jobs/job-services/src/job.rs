@@ -12,7 +12,7 @@ use replication::ClusterStorage;
 use storage::blobs::Blobs;
 use storage::caches::CacheAccess;
 use storage::materials::MaterialLog;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::error::Error;
 use crate::{Access, ForgeRelay, IdentitySource, TreeSource};

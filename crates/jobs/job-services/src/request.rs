@@ -9,8 +9,8 @@ use hyper::body::{Body, Incoming};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use storage::traced::blocking;
 use tempfile::NamedTempFile;
+use traced::blocking;
 
 use crate::Job;
 use crate::error::{Error, Limit};

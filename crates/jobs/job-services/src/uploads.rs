@@ -13,9 +13,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::blobs::BLOCK_BYTES;
-use storage::traced::blocking;
 use tempfile::NamedTempFile;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use traced::blocking;
 
 use crate::error::{Error, Limit};
 

@@ -6,8 +6,8 @@ use containers::runner_images::ImageBuilder;
 use domain::Blob;
 use futures::{StreamExt as _, TryStreamExt as _};
 use replication::ClusterStorage;
-use storage::traced::blocking;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use traced::blocking;
 
 use crate::Error;
 

@@ -8,7 +8,7 @@ use domain::{StatementSegment, Timestamp};
 use replication::ClusterStorage;
 use state_machine::{NewSegment, ReplaceSegments};
 use storage::blobs::Source as _;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::{erasure, segment};
 

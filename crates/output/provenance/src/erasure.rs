@@ -6,7 +6,7 @@ use std::sync::Arc;
 use replication::ClusterStorage;
 use state_machine::{ReplaceSegments, StatementsErased};
 use storage::blobs::Source as _;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::{compaction, segment};
 

@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use history::{Entries, KeyMatch};
 use replication::{ClusterStorage, IndexKind};
 use storage::blobs::Source;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::envelope::Envelope;
 use crate::segment::{self, HEADER_BYTES, IndexEntry, Summary};

@@ -10,7 +10,7 @@ use state_machine::AddStatements;
 use storage::artifacts::Entry;
 use storage::artifacts::catalog::ListedArtifact;
 use storage::artifacts::named::base_name;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::segment::{IndexEntry, SegmentWriter, Summary};
 use crate::statement::{

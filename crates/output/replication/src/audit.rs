@@ -12,7 +12,7 @@ use domain::{AuditRecord, Blob, LogIndex, Reply};
 use history::{Entries, KeyMatch};
 use state_machine::ArchiveAudit;
 use storage::blobs::Source as _;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::{ClusterStorage, IndexKind};
 

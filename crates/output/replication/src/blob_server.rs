@@ -7,7 +7,7 @@ use domain::{Blob, Digest, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use storage::blobs::{ByteStream, Source};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, BulkService, COPIED, FetchError};

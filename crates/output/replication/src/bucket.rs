@@ -12,9 +12,9 @@ use crate::buckets::{Bucket, Object};
 use domain::{Blob, Digest, Timestamp};
 use futures::{StreamExt, TryStreamExt};
 use storage::blobs::{ByteStream, Checksums, damaged_blob_error};
-use storage::traced::blocking;
 use tokio::io::AsyncReadExt;
 use tokio_util::io::StreamReader;
+use traced::blocking;
 
 use crate::ClusterStorage;
 

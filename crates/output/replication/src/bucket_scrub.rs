@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use sha2::{Digest as _, Sha256};
 use state_machine::{AddCopies, DropObjects};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::maintenance::BATCH_SIZE;
 use crate::metrics::BAD_COPIES;

@@ -11,7 +11,7 @@ use domain::{Blob, Capability, CopyLocation, Timestamp};
 use metrics::counter;
 use state_machine::{AddCopies, DropCopies, ReliefStep, RelieveDisk};
 use storage::blobs::{Blobs, DiskSpace};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, FetchError};

@@ -14,9 +14,9 @@ use domain::{Blob, LogIndex};
 use history::{Contents, Entries, Index, KeyMatch, Source};
 use metrics::gauge;
 use storage::blobs::Source as _;
-use storage::traced::blocking;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
+use traced::blocking;
 
 use crate::metrics::UNINDEXED_BLOBS;
 use crate::{ClusterStorage, FAILOVER_TIMEOUT};

@@ -10,8 +10,8 @@ use futures::{StreamExt, stream};
 use metrics::{counter, gauge};
 use state_machine::{AddCopies, Command, DropCopies};
 use storage::blobs::is_old;
-use storage::traced::blocking;
 use tokio::time::{Instant, sleep, sleep_until};
+use traced::blocking;
 
 use crate::ClusterStorage;
 use crate::bucket_scrub::is_lost;

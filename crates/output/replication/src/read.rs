@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use sha2::{Digest as _, Sha256};
 use storage::blobs::{ByteStream, Source, damaged_blob_error};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::bulk::{BulkRequest, FetchError};
 use crate::{ClusterStorage, FAILOVER_TIMEOUT};

@@ -7,4 +7,3 @@ pub mod kept_directories;
 pub mod logs;
 pub mod materials;
 pub mod snapshots;
-pub mod traced;

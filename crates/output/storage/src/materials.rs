@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use common::error::with_context;
 use domain::Material;
 
-use crate::traced::blocking;
+use traced::blocking;
 
 /// The file is not synced, because a crash of the machine also ends the job.
 #[derive(Debug, Clone)]

@@ -1,11 +1,14 @@
 //! Reads the node's clocks. All other code reads them here.
 
+mod cluster;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use domain::Timestamp;
 use parking_lot::RwLock;
-use raft_store::clock::{Clock as _, ClusterClock, Reading, SystemClock};
+
+pub use cluster::*;
 
 /// None in a process that is no node.
 static CLUSTER: RwLock<Option<Arc<ClusterClock>>> = RwLock::new(None);

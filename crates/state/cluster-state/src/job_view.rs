@@ -10,7 +10,7 @@ use crate::{ClusterState, Table};
 /// Calls a macro with the tables of the [`JobView`], each as `name: Row(Key => Value),`.
 ///
 /// No other table can reach a worker. Add one only at the end, because their order is their encoding on a worker's link.
-/// Then choose its records in `crates/jobs/workers/src/view/select.rs`.
+/// Then choose its records in `workers/src/view/select.rs`.
 #[macro_export]
 macro_rules! job_view_tables {
     ($call:ident) => {

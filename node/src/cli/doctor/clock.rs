@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use raft_store::clock::TOLERANCE_MILLIS;
+use clock::TOLERANCE_MILLIS;
 use reqwest::header::{AGE, DATE, HeaderMap};
 
 use super::finding::{Check, Finding, output_of};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use clock::SystemClock;
 use domain::{AttemptId, BootId, Capacity, Fence, JobId, NodeId, Resources, RunId, Timestamp, TokenId};
-use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::internals::members::{AddressBook, JoinedCluster};
 use raft_store::internals::network::{Connector, PEER_TIMEOUT};

@@ -117,7 +117,7 @@ async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     static PERMITS: Semaphore = Semaphore::const_new(4);
     let busy = |_| io::Error::new(io::ErrorKind::TimedOut, "this node is reading too many zips");
     let permit = timeout(TIMEOUT, PERMITS.acquire()).await.map_err(busy)?.map_err(io::Error::other)?;
-    storage::traced::blocking(move || {
+    traced::blocking(move || {
         let _permit = permit;
         Ok(work())
     })

@@ -158,7 +158,7 @@ pub(super) async fn verify_and_parse<T: Send + 'static>(
     let now_seconds = now().0 / 1000;
 
     let parser_permit = Arc::clone(&api.hook_readers).acquire_owned().await;
-    let parsing = storage::traced::spawn_blocking(move || {
+    let parsing = traced::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
         let _parser_permit = parser_permit;
         let mut webhook = forge::receive(&ForgeHeaders(&headers), &body, &secret, now_seconds)?;

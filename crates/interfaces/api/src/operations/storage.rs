@@ -60,6 +60,6 @@ async fn count<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let storage = call.api.storage.clone();
     let queries = call.queries();
-    let counted = storage::traced::spawn_blocking(move || count(&queries, &storage)).await;
+    let counted = traced::spawn_blocking(move || count(&queries, &storage)).await;
     counted.map_err(Problem::internal)
 }

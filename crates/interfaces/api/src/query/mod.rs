@@ -121,6 +121,6 @@ impl Queries {
             let _permit = permit;
             Ok(search(&queries))
         };
-        storage::traced::blocking(search).await.map_err(Problem::internal)
+        traced::blocking(search).await.map_err(Problem::internal)
     }
 }

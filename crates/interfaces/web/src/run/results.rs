@@ -143,7 +143,7 @@ impl RunPage<'_> {
         }
         let render =
             move || Ok(html! { @for text in texts { (markdown::render(&String::from_utf8_lossy(&text))) } });
-        storage::traced::blocking(render).await
+        traced::blocking(render).await
     }
 
     /// Returns the address of each artifact's report. The page of an open run is drawn too often for that.

@@ -80,7 +80,7 @@ impl Agent {
         let stop = CancellationToken::new();
         let _stop_when_dropped = stop.clone().drop_guard();
         let files = self.files(stop);
-        storage::traced::blocking(move || work(files)).await
+        traced::blocking(move || work(files)).await
     }
 }
 

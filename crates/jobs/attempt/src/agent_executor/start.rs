@@ -14,9 +14,9 @@ use futures::future::BoxFuture;
 use job_protocol::wire::TOOLKIT_SOCKET;
 use machines::{Change, Connection, ConnectionOptions, Facts, MachineSize, Notice, path_bytes};
 use parking_lot::Mutex;
-use storage::traced::blocking;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
+use traced::blocking;
 use workflow::contexts::payload_text;
 
 use super::host_disk;

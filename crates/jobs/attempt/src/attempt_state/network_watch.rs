@@ -13,8 +13,8 @@ use domain::{
 };
 use job_protocol::wire::{Order, Work};
 use network_guard::{NetworkWatch, explain};
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 
 use crate::disk::stored;
 use crate::error::AttemptError;

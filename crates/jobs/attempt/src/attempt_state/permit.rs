@@ -8,8 +8,8 @@ use std::time::Duration;
 use containers::Lease;
 use domain::AttemptId;
 use parking_lot::Mutex;
-use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
+use traced::spawn_blocking;
 use tracing::Instrument;
 
 use crate::machine::{InitMessage, Machine, RunPermit};

@@ -9,8 +9,8 @@ use replication::IndexError;
 use state_machine::PutArtifact;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::{Error, ProgressCallback, Selection, record_uploads};
-use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
+use traced::spawn_blocking;
 
 use super::error::UploadError;
 use crate::machine::step::StepContext;

@@ -83,7 +83,7 @@ impl Credentials {
         if let Some(prefix) = login.strip_suffix(&self.token).filter(|_| ctx.renews_token) {
             let stored = GitLogin { checkout: path.to_owned(), prefix: prefix.to_owned() };
             let root = ctx.node.attempt_directory(ctx.attempt);
-            storage::traced::blocking(move || stored.store(&root)).await.map_err(CheckoutError::Login)?;
+            traced::blocking(move || stored.store(&root)).await.map_err(CheckoutError::Login)?;
         }
         let login = STANDARD.encode(login);
         ctx.output.write_line(&format!("{}{login}", workflow::steps::commands::OWN_MASK)).await;

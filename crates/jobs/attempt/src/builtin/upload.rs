@@ -6,8 +6,8 @@ use std::sync::Arc;
 use domain::BuiltinAction;
 use storage::artifacts::catalog::ListedArtifact;
 use storage::artifacts::{Error, Selection, named};
-use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
+use traced::spawn_blocking;
 
 use super::artifacts::Upload;
 use super::error::{InvalidInput, UploadError, UploadStepError};

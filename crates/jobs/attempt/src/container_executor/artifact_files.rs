@@ -9,10 +9,10 @@ use futures::TryStreamExt;
 use rustix::fs::OFlags;
 use safe_fs::Folder;
 use storage::artifacts::{Layout, Reader, write_file};
-use storage::traced::blocking;
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use traced::blocking;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use containers::{ContainerId, SidecarEngine};
 use futures::{StreamExt, TryStreamExt};
 use storage::caches::CHUNK_BYTES;
-use storage::traced::blocking;
 use tokio::runtime::Handle;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
+use traced::blocking;
 
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;

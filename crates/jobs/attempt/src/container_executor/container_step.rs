@@ -16,7 +16,7 @@ use futures::StreamExt;
 use job_protocol::wire::{COMMAND_FILES, MAX_FILE, command_file_variables};
 use rustix::fs::OFlags;
 use storage::logs::Stream;
-use storage::traced::blocking;
+use traced::blocking;
 use tracing::Instrument;
 use workflow::steps::{Args, Image, input_variable};
 

@@ -11,10 +11,10 @@ use futures::FutureExt;
 use job_protocol::docker_wire::{Access, NODE_SOCKET, SETTINGS_FILE, Service, Settings};
 use job_protocol::selinux::with_sockets_for_containers;
 use parking_lot::Mutex;
-use storage::traced::blocking;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinSet;
+use traced::blocking;
 use tracing::Instrument;
 
 use super::forwards::{Forwards, ForwardsFile};

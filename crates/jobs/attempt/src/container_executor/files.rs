@@ -12,8 +12,8 @@ use machines::{SentTree, WriteSummary};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
 use rustix::io::Errno;
 use storage::artifacts::{Layout, Reader};
-use storage::traced::blocking;
 use tokio_util::sync::CancellationToken;
+use traced::blocking;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;

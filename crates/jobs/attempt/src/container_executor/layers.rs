@@ -19,7 +19,7 @@ use replication::IndexError;
 use safe_fs::{Changes, Inventory};
 use sha2::{Digest, Sha256};
 use storage::caches::{CacheAccess, SaveDenied};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::prepared::spare_demands::Recipe;
 use super::prepared::spares::{Again, Spare, Spares};

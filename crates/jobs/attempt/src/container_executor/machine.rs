@@ -9,9 +9,9 @@ use domain::{AttemptId, Fence};
 use job_protocol::permit::Permit;
 use parking_lot::Mutex;
 use safe_fs::Passage;
-use storage::traced::spawn_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
+use traced::spawn_blocking;
 
 use super::ContainerExecutor;
 use super::memory::MemoryGuard;

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::machine::ContainerMachine;
 use crate::machine::files::FilesError;

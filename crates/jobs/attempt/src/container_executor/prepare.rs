@@ -17,8 +17,8 @@ use domain::{
 };
 use faults::Point;
 use state_machine::MountVolumes;
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 use workflow::contexts::payload_text;
 
 use super::images::ImageSource;

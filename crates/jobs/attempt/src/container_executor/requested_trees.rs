@@ -17,7 +17,7 @@ use job_services::{Tree, TreePlace};
 use rustix::fs::{Stat, Timespec, fstat};
 use safe_fs::{Changes, Folder, Inventory};
 use sha2::{Digest, Sha256};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::actions::kept_tools_path;
 use super::machine::ContainerMachine;

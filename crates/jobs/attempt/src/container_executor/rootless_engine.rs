@@ -16,9 +16,9 @@ use job_protocol::docker_wire::{
 };
 use runner_image::{DEFAULT_NAME, NAME_PREFIX};
 use rustix::fs::StatVfsMountFlags;
-use storage::traced::blocking;
 use tokio_util::codec::{FramedRead, LinesCodec};
 use tokio_util::io::StreamReader;
+use traced::blocking;
 
 use super::ContainerExecutor;
 use super::images::ImageSource;

@@ -12,8 +12,8 @@ use common::{Backoff, duration};
 use containers::sidecar::ServiceHealth;
 use containers::{ContainerId, ContainerRole, Error, Exit, SidecarEngine, SidecarSpec, options};
 use domain::Container;
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 
 use super::ContainerExecutor;
 use super::forwards::{Forwards, ForwardsFile};

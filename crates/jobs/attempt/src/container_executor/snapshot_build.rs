@@ -15,9 +15,9 @@ use job_protocol::trace::{self, Access};
 use safe_fs::Folder;
 use storage::caches::CacheAccess;
 use storage::snapshots::{self, FileIndex, Rules, Tree, TreeWriter};
-use storage::traced::blocking;
 use tokio::time::Instant;
 use tokio_util::io::{StreamReader, SyncIoBridge};
+use traced::blocking;
 
 use super::machine::ContainerMachine;
 use super::prepared::spare_demands::Recipe;

@@ -11,8 +11,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use safe_fs::{Changes, Folder, Inventory, Passage};
 use storage::caches::CHUNK_BYTES;
 use storage::snapshots::{self, NewTimes, Tree};
-use storage::traced::{blocking, spawn_blocking};
 use tokio::sync::mpsc;
+use traced::{blocking, spawn_blocking};
 
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;

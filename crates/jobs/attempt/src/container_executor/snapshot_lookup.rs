@@ -14,8 +14,8 @@ use domain::{
 use git::Listing;
 use job_context::contexts;
 use storage::caches::CacheAccess;
-use storage::traced::blocking;
 use tokio::sync::OnceCell;
+use traced::blocking;
 use workflow::setup::{NoSetup, Setup};
 
 use super::machine::ContainerMachine;

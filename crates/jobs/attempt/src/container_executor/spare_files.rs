@@ -9,7 +9,7 @@ use domain::{DockerAccess, RepoId, TrustLevel};
 use git::{Checkout, Remains};
 use safe_fs::{Merged, Passage};
 use storage::caches::Root;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::machine::ContainerMachine;
 use super::prepared::loans::Loan;

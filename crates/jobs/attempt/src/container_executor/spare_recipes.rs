@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use job_protocol::wire::LENT_TREE;
 use safe_fs::Folder;
 use storage::caches::{self, Destinations, LocalFolders, Root};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::prepared::spare_demands::Recipe;
 use super::{ContainerExecutor, snapshot_files};

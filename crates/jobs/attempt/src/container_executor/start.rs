@@ -12,8 +12,8 @@ use domain::Phase;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 
 use super::images::ImageSource;
 use super::machine::ContainerMachine;

@@ -13,9 +13,9 @@ use job_protocol::work_wire::{SOCKET, WORK_FOLDER};
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
 use safe_fs::Location;
-use storage::traced::blocking;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
+use traced::blocking;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;

@@ -7,7 +7,7 @@ use std::{fs, io};
 use safe_fs::Folder;
 use serde::{Deserialize, Serialize};
 use storage::snapshots::FileIndex;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::directories::AttemptDirectory;
 

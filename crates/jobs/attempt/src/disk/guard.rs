@@ -16,8 +16,8 @@ use containers::{ContainerEngine, Footprint};
 use domain::NodeName;
 use parking_lot::Mutex;
 use safe_fs::Usage;
-use storage::traced::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
+use traced::spawn_blocking;
 
 use super::blame::{Consumer, Room, find_suspects};
 use super::watched::{Blame, WatchedAttempt};

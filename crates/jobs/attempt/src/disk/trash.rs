@@ -10,10 +10,10 @@ use std::{fs, io};
 use common::tasks::{Task, TaskBoard};
 use containers::eviction::{Budget, DiskSpace};
 use metrics::{counter, gauge};
-use storage::traced::spawn_blocking;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use traced::spawn_blocking;
 
 use crate::metrics::{TRASH_DELETED, TRASH_WAITING};
 

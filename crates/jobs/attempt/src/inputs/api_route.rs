@@ -12,7 +12,7 @@ use domain::{AttemptId, JobSpec, NewDefault, RunId};
 use egress::{Route, Trust};
 use job_context::run_api::{RunReadSigns, text_reads_runs};
 use job_services::{Access, ApiRoute};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::disk::stored;
 use crate::machine::JobLayout;

@@ -14,8 +14,8 @@ use domain::{Action, AttemptId, BuiltinAction, JobId, JobSpec, RepoId, Timestamp
 use job_context::contexts::TOKEN;
 use job_protocol::wire;
 use serde::{Deserialize, Serialize};
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 use workflow::steps::{Args, StepWork};
 
 use super::plan::may_have_action;

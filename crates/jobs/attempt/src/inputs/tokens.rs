@@ -8,7 +8,7 @@ use domain::AttemptId;
 use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 use job_services::Access;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::api_route;
 use super::forge_tokens::{self, ForgeTokens};

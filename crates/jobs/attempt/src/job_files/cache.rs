@@ -8,8 +8,8 @@ use std::sync::Arc;
 use domain::{Blob, CacheEntry};
 use storage::caches::archive::Archive;
 use storage::caches::{self, ArchiveSummary, Destinations, LocalFolders, Paths, RemoteFolders, Root};
-use storage::traced::{blocking, spawn_blocking};
 use tokio_util::sync::CancellationToken;
+use traced::{blocking, spawn_blocking};
 
 use super::{JobFiles, warn_of_plain_links};
 use crate::machine::container_features::PlacedCache;

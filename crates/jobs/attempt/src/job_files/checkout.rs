@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use common::size;
 use common::system::System;
 use machines::{SentTree, local_paths};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::checkout_record::CheckoutRecord;
 use super::{JobFiles, warn_of_plain_links};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 use safe_fs::Folder;
 use sha2::{Digest, Sha256};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::disk::directories::AttemptDirectory;
 use crate::machine::files::{CheckoutPlan, FilesError};

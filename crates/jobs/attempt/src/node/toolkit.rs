@@ -14,7 +14,7 @@ use domain::{NewDefault, RunId};
 use job_context::contexts::urls;
 use job_protocol::wire::TOOLKIT_ADDRESS;
 use job_services::{Access, ApiRoute, Limits};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::services::NodeServices;
 use crate::disk::directories::AttemptDirectory;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use common::error::{Cause, with_context};
 use reqwest::{Client, Response, Url};
 use sha2::{Digest, Sha256};
-use storage::traced::blocking;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+use traced::blocking;
 
 use super::unpack::{install_program, unpack};
 use super::{Build, Error, Options, Runtime, lists};

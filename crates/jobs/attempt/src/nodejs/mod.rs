@@ -170,7 +170,7 @@ async fn restore(options: &Options, name: &str, runtime: Runtime, into: &Path) -
     let Some(program) = copies.open_node(name).await? else { return Ok(false) };
 
     let into = into.to_owned();
-    storage::traced::blocking(move || unpack::install_program(program, &into, runtime.build)).await?;
+    traced::blocking(move || unpack::install_program(program, &into, runtime.build)).await?;
     Ok(true)
 }
 

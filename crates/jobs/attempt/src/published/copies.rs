@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use git::{ActionCopies, KeptRef, ResolvedRef};
 use replication::ClusterStorage;
-use storage::traced::blocking;
+use traced::blocking;
 
 /// A copy that is in use is recorded again after this time, so that unused ones are the first to go.
 const RENEWAL_MILLIS: u64 = 24 * 3600 * 1000;

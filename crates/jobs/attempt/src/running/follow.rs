@@ -9,10 +9,10 @@ use domain::Outcome;
 use faults::Point;
 use futures::StreamExt;
 use storage::logs::Stream;
-use storage::traced::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use traced::blocking;
 use tracing::Instrument;
 use workflow::steps::{Image, StepOrder, StepWork};
 

@@ -1,7 +1,7 @@
 //! Ends an attempt during which a disk of its node ran full.
 
 use domain::Outcome;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::attempt_state::RunningAttempt;
 use crate::disk::watched::Blame;

@@ -4,9 +4,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use traced::spawn_blocking;
 use tracing::Instrument;
 use workflow::steps::ActionLookup;
 

@@ -29,7 +29,7 @@ use domain::{Annotation, AnnotationLevel, Capability, JobId, Outcome, limits};
 use faults::Point;
 use futures::FutureExt;
 use job_context::contexts;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::attempt_state::RunningAttempt;
 use crate::attempt_state::timing::Stopwatch;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::error::with_context;
 use job_protocol::wire::COMPILER_CACHES_VARIABLE;
-use storage::traced::{blocking, spawn_blocking};
+use traced::{blocking, spawn_blocking};
 
 use crate::attempt_state::network_watch::AttemptNetwork;
 use crate::attempt_state::permit::PermitWriter;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use containers::Error as MachineError;
 use domain::Timestamp;
-use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use traced::spawn_blocking;
 use tracing::Instrument;
 
 use crate::attempt_state::RunningAttempt;

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use domain::{ResourceUse, Resources};
 use job_protocol::usage::Reading;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::RunningAttempt;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use domain::{Artifact, Capability, Outcome};
 use storage::artifacts::Selection;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::{annotate, failure_excerpt, lack_search, materials, test_results};
 use crate::attempt_state::RunningAttempt;

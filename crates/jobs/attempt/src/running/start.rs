@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use domain::{Outcome, StepResult};
 use faults::Point;
-use storage::traced::blocking;
 use tokio::time::Instant;
+use traced::blocking;
 
 use super::pausing;
 use crate::attempt_state::RunningAttempt;

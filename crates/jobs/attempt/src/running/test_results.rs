@@ -10,7 +10,7 @@ use diagnosis::junit::{Mask, read_junit};
 use domain::{Artifact, AttemptId, Blob, JobSpec, Outcome, StepResult, TEST_RESULTS, TestResults, Timestamp};
 use git::{Listing, TrackedKind};
 use storage::artifacts::{Error, FoundReports, Selection, find_reports};
-use storage::traced::{blocking, spawn_blocking};
+use traced::{blocking, spawn_blocking};
 
 use super::test_tally::Tally;
 use crate::attempt_state::RunningAttempt;

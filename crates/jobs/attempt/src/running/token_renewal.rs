@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::traced::blocking;
 use tokio::task::JoinSet;
+use traced::blocking;
 use tracing::Instrument;
 
 use crate::attempt_state::RunningAttempt;

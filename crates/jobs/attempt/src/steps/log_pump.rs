@@ -6,8 +6,8 @@ use std::sync::Arc;
 use domain::{Annotation, AttemptId, Outcome, StepResult, Timestamp};
 use job_protocol::wire;
 use storage::logs::{Content, Error, Event, FilterSettings, LogStore, SpoolCopier, Stream};
-use storage::traced::spawn_blocking;
 use tokio::sync::watch;
+use traced::spawn_blocking;
 use workflow::steps::StepNotice;
 
 use super::driver::StepDriver;

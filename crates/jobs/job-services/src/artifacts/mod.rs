@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use state_machine::{DeleteArtifact, PutArtifact};
 use storage::artifacts::named::check_name;
 use storage::artifacts::stream_zip;
-use storage::traced::blocking;
 use tokio::sync::Semaphore;
+use traced::blocking;
 
 use crate::error::Error;
 use crate::request::{Int64, Request};

@@ -12,9 +12,9 @@ use domain::{Blob, BuildCacheUse, CacheEntry, Material, MaterialKind};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
 use storage::blobs::{ByteStream, Source};
-use storage::traced::blocking;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::Instant;
+use traced::blocking;
 
 use super::catalog::{Catalog, Content, Hit, SegmentId};
 use super::object_kind::ObjectKind;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::caches::key;
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::{download_url, exists, find_best_match, hash_version};
 use crate::error::Error;

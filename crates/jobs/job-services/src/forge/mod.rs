@@ -16,8 +16,8 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use job_context::run_api::{self, RunAnswer, RunRequest};
-use storage::traced::blocking;
 use tokio::sync::OnceCell;
+use traced::blocking;
 
 use self::addresses::Addresses;
 pub(crate) use self::addresses::split_origin;

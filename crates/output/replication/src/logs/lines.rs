@@ -7,7 +7,7 @@ use diagnosis::{FailedTests, TestReader};
 use domain::AttemptId;
 use futures::TryStreamExt;
 use storage::logs::{FrameRef, Line, LineSplitter, Outline, Section};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::ClusterStorage;
 

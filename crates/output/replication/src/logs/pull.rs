@@ -11,9 +11,9 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use storage::blobs::ByteStream;
 use storage::logs::Cursor;
-use storage::traced::blocking;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use traced::blocking;
 
 use super::serve::{LogRequest, Mode};
 use crate::ClusterStorage;

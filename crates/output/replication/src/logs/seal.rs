@@ -11,8 +11,8 @@ use common::tasks::Task;
 use domain::{AttemptId, CopyLocation, SealedLog};
 use state_machine::{AddCopies, SealLogs};
 use storage::logs::{LogFile, LogStore};
-use storage::traced::blocking;
 use tokio::time::{Instant, sleep};
+use traced::blocking;
 
 use super::pull::ActivePulls;
 use crate::ClusterStorage;

@@ -11,7 +11,7 @@ use history::segment::{self, ArchivedGroup, BundledBlob};
 use metrics::counter;
 use state_machine::ArchiveRuns;
 use storage::blobs::{Blobs, Source as _};
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::ClusterStorage;
 use crate::metrics::ARCHIVED_RUNS;

@@ -10,8 +10,8 @@ use common::error::ErrorMessage;
 use domain::{AttemptId, Blob, HistorySegment, LogIndex, LogRemoval, Timestamp};
 use history::RunQuery;
 use history::segment::ArchivedGroup;
-use storage::traced::blocking;
 use tokio::time::{Instant, timeout_at};
+use traced::blocking;
 
 use crate::indexes::Progress;
 use crate::{ClusterStorage, IndexKind};

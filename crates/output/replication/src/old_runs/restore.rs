@@ -10,7 +10,7 @@ use history::RunQuery;
 use history::segment::{self, ArchivedGroup, BundledBlob};
 use state_machine::RestoreRuns;
 use storage::blobs::{Blobs, Source as _, damaged_blob_error};
-use storage::traced::blocking;
+use traced::blocking;
 
 use super::overlay::{FoundGroup, HistoryError};
 use crate::{ClusterStorage, IndexError};

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::manifest::{BLOCK_BYTES, Entry, Index, decode_page, malformed};
 use crate::blobs::{self, ByteStream, Source};
-use crate::traced::blocking;
+use traced::blocking;
 
 /// Maximum number of chunks that are decompressed ahead of the reader.
 const READ_AHEAD_PIECES: usize = 3;

@@ -14,7 +14,7 @@ use futures::{FutureExt, StreamExt};
 
 use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, Checksums, damaged_blob_error};
-use crate::traced::blocking;
+use traced::blocking;
 
 /// Number of blocks read concurrently, so that disk reads overlap with the consumer's work.
 const READ_AHEAD_BLOCKS: usize = 3;

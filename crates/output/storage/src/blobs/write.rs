@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, ByteStream, Checksums, damaged_blob_error};
-use crate::traced::blocking;
+use traced::blocking;
 
 /// A writer checks the free disk space again after writing this many bytes.
 const SPACE_CHECK_INTERVAL_BYTES: u64 = 1 << 20;

@@ -26,7 +26,7 @@ use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, OutlineBuilder};
 use super::{Error, LogStore};
 use crate::blobs::ByteStream;
-use crate::traced::blocking;
+use traced::blocking;
 
 /// Maximum number of log indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
 const MAX_INDEXES: usize = 64;

@@ -22,7 +22,7 @@ use super::frame::MAX_ENCODED_BYTES;
 use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, OutlineBuilder};
 use crate::blobs::{BlobWriter, Blobs, ByteStream, Source};
-use crate::traced::blocking;
+use traced::blocking;
 
 const MAGIC: [u8; 8] = *b"TROUPEL1";
 const FOOTER_BYTES: u64 = 24;

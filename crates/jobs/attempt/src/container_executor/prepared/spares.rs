@@ -13,8 +13,8 @@ use containers::eviction::{Budget, DiskSpace};
 use domain::{AttemptId, Fence};
 use parking_lot::Mutex;
 use safe_fs::{Changes, Inventory};
-use storage::traced::blocking;
 use tokio::sync::{Notify, watch};
+use traced::blocking;
 
 use super::loans::{Loan, Loans};
 use super::spare_demands::{Demand, Key, Recipe, plan};

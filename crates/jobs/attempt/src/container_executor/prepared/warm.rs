@@ -10,9 +10,9 @@ use containers::{ContainerEngine, ContainerId, ContainerSpec, Error, FirstProces
 use domain::{Edition, JobId};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use storage::traced::blocking;
 use tokio::sync::{Notify, RwLock};
 use tokio_util::sync::CancellationToken;
+use traced::blocking;
 
 use super::expected::{Expected, WarmContainer};
 use super::recurring_job::RecurringJob;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use containers::ContainerSpec;
 use job_protocol::permit::Permit;
 use job_protocol::wire::ENVIRONMENT_FILE;
-use storage::traced::blocking;
+use traced::blocking;
 
 use crate::disk::directories::{AttemptDirectory, PLAN_FILE, RUNTIMES_MOUNT};
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::de::DeserializeOwned;
-use storage::traced::spawn_blocking;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
+use traced::spawn_blocking;
 
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use clock::Clock;
 use domain::Timestamp;
-use raft_store::clock::Clock;
 
 /// The start of each simulation in milliseconds since 1970.
 const BEGIN: i64 = 1_700_000_000_000;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use clock::{Clock, ClusterClock, MAX_READING_TIME, Reading};
 use domain::Timestamp;
-use raft_store::clock::{Clock, ClusterClock, MAX_READING_TIME, Reading};
 use tokio::time::Instant;
 
 const START: u64 = 1_800_000_000_000;

@@ -24,7 +24,7 @@ use domain::{
 use git::{CloneUrl, Error, Mirrors, Source};
 use job_context::contexts::{self, needs};
 use serde_json::json;
-use storage::traced::spawn_blocking;
+use traced::spawn_blocking;
 use workflow::NoFiles;
 use workflow::contexts::RunFacts;
 

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
 use attempt::work::Work;
+use clock::{ClusterClock, SystemClock};
 use cluster_state::ClusterState;
 use common::Backoff;
 use common::tasks::TaskBoard;
 use domain::{BootId, LogIndex, NodeId};
 use parking_lot::Mutex;
-use raft_store::clock::{ClusterClock, SystemClock};
 use raft_store::{CopyNotice, Leadership, ProposeError};
 use replication::bulk::BulkService;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_store::clock::{ClusterClock, Reading, TOLERANCE_MILLIS};
+use clock::{ClusterClock, Reading, TOLERANCE_MILLIS};
 use tokio::time::{Instant, timeout};
 
 use super::{LinkStatus, Uplink};

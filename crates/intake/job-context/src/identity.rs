@@ -7,7 +7,7 @@ use raft_store::replica::{ProposeError, SharedReplica};
 use secrets::{CLUSTER_SCOPE, NoKey, OpenError, Purpose, RsaKeyError, SigningKey, Vault};
 use serde_json::json;
 use state_machine::CreateIdentityKey;
-use storage::traced::spawn_blocking;
+use traced::spawn_blocking;
 
 use crate::contexts::identity_claims;
 

@@ -13,7 +13,7 @@ use super::summary::summarize;
 use super::unstarted::UnstartedWorkflow;
 use crate::isolation::Isolation;
 use crate::isolation::tasks::{Expand, Expanded};
-use storage::traced::spawn_blocking;
+use traced::spawn_blocking;
 
 const MAX_VIOLATIONS: usize = 10;
 

@@ -56,7 +56,7 @@ impl Uplink {
         let path = self.peers_file.clone();
         let text =
             String::from_iter(self.state().peers().map(|(_, peer)| format!("{}\n", peer.cluster_addr)));
-        let saved = storage::traced::blocking(move || match std::fs::read_to_string(&path) {
+        let saved = traced::blocking(move || match std::fs::read_to_string(&path) {
             Ok(old) if old == text || text.is_empty() => Ok(()),
             _ => atomic_file::write(&LocalDisk, &path, text.as_bytes()),
         });
@@ -70,8 +70,7 @@ impl Uplink {
     /// `troupe join` adds the addresses of a new token to the file, also while this worker runs.
     pub(super) async fn reload_peers(&self) {
         let path = self.peers_file.clone();
-        if let Ok(addresses) = storage::traced::blocking(move || io::Result::Ok(read_addresses(&path))).await
-        {
+        if let Ok(addresses) = traced::blocking(move || io::Result::Ok(read_addresses(&path))).await {
             *self.saved_peers.lock() = addresses;
         }
     }

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::traced::spawn_blocking;
 use tokio::sync::Semaphore;
+use traced::spawn_blocking;
 
 use messages::TaskMessage;
 use process::{ChildOutcome, TaskSession};

@@ -2,7 +2,7 @@
 //!
 //! Neither may be used for order or timeouts: those use log indexes and the clock of the runtime.
 //!
-//! The *cluster's time* is the time on which most voters' machines agree. `members::timekeeper` finds it out
+//! The *cluster's time* is the time on which most voters' machines agree. The store's timekeeper finds it out
 //! at intervals. One such round is a *comparison*, and this node's time is *confirmed* from the first one on.
 
 use std::fmt::Debug;
@@ -131,7 +131,7 @@ impl ClusterClock {
     }
 
     /// Waits for the first comparison.
-    pub(crate) async fn until_confirmed(&self) {
+    pub async fn until_confirmed(&self) {
         if self.confirmed.borrow().is_none() {
             // The sender is a field of `self`, so waiting cannot fail.
             drop(self.confirmed.subscribe().wait_for(Option::is_some).await);
@@ -153,6 +153,8 @@ impl Clock for ClusterClock {
     }
 }
 
-pub(crate) fn agree(one: Timestamp, other: Timestamp) -> bool {
+/// Returns whether two clocks differ by no more than [`TOLERANCE_MILLIS`].
+#[must_use]
+pub fn agree(one: Timestamp, other: Timestamp) -> bool {
     one.0.abs_diff(other.0) <= TOLERANCE_MILLIS
 }
