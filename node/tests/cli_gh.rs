@@ -229,11 +229,10 @@ async fn repository_wins_over_a_cache_of_its_name() {
 async fn names_and_values_that_look_like_gh_keep_their_released_meaning() {
     let workflow = "name: '2027'
 on: push
-jobs: { test: { name: '20270104120', runs-on: linux, steps: [run: echo tool --json=all] } }";
+jobs: { test: { runs-on: linux, steps: [run: echo tool --json=all] } }";
     let project = Project::start(workflow).await;
     let (checkout, _) = push_main(&project).await;
     for (line, expected) in [
-        ("logs --job 20270104120", "tool --json=all"),
         ("logs --grep --json=all", "tool --json=all"),
         ("runs --workflow 2027", "succeeded"),
         ("runs --workflow 2027 --repo removed", "="),

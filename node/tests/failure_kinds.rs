@@ -195,7 +195,7 @@ async fn settings_page_turns_retries_on_and_off() {
     let project = Project::start(WORKFLOW).await;
     let browser = Browser::with_token(&project.node, &project.node.token).await;
     for (value, is_on) in [("on", true), ("", false)] {
-        let fields = format!("retry_flaky={value}&enabled=on&edition=0.5");
+        let fields = format!("retry_flaky={value}&enabled=on");
         browser.submit("/settings/demo?form=options&name=Runs", &fields).await;
         assert_eq!(project.node.get("/v1/repos/demo").await.1["retry_flaky"], is_on);
     }

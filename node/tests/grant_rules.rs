@@ -35,7 +35,7 @@ pub fn rule(id: &str) -> Rule {
              removeRole listAudit listConnections putConnection checkConnection removeConnection getIdentity rotateIdentityKey \
              listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey listPools getPool \
              changeNetworkList removeNetworkList \
-             putPool removePool listImages refreshImages getEditions switchEdition exportSettings applySettings",
+             putPool removePool listImages refreshImages exportSettings applySettings",
         ),
         (
             Rule::Named,

@@ -28,7 +28,7 @@ async fn push(team: &Team, sender: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_of_listed_senders_wait_and_older_editions_warn() {
+async fn runs_of_listed_senders_wait() {
     let team = Team::start(&format!("on: push\n{JOBS}"), |_| {}).await;
     let held = push(&team, json!({ "login": "Copilot" })).await;
     assert_has(
@@ -42,11 +42,6 @@ async fn runs_of_listed_senders_wait_and_older_editions_warn() {
     let of_app = json!({ "login": "Codex", "html_url": "https://forge.example/apps/openai-code-agent" });
     assert_eq!(push(&team, of_app).await["needs_approval"], true);
     assert_eq!(push(&team, json!({ "login": "robot" })).await["needs_approval"], false);
-
-    team.set("edition upgrade team/demo --to 0.5").await;
-    let warned = push(&team, json!({ "login": "Copilot" })).await;
-    assert_eq!(warned["needs_approval"], false);
-    assert_has(&warned["warnings"].to_string(), &["troupe edition upgrade team/demo"]);
 
     team.set("repo add team/demo --held-sender Robot").await;
     assert_eq!(push(&team, json!({ "login": "robot" })).await["needs_approval"], true);

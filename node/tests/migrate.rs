@@ -178,15 +178,10 @@ async fn plan_names_the_protections_that_the_move_would_lose() {
         repo.actions.policies = vec![policy("Only pushes", "active"), policy("On trial", "evaluate")];
     };
     world.forge.change_repo(world.id, limit).unwrap();
-    assert_eq!(world.troupe("edition upgrade --to 0.5").await.code, 0);
 
     let plan = world.troupe("migrate acme/app").await;
     let said = plan.text() + &plan.stderr;
-    let lines = [
-        "--actions 'acme/*,actions/*,github/*,docker/*'",
-        "\"Only pushes\"",
-        "troupe edition upgrade acme/app",
-    ];
+    let lines = ["--actions 'acme/*,actions/*,github/*,docker/*'", "\"Only pushes\""];
     assert_has(&said, &lines);
     assert!(!said.contains("On trial"), "{said}");
     world.node.stop().await;

@@ -256,3 +256,31 @@ async fn comparison_names_commits_variables_caches_and_files() {
         &["dist/note: line 1", "before: \"one\"", "0 the same, 2 not"],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checkout_of_another_branch_keeps_trust_only_by_its_input() {
+    let workflow = "on: push
+jobs:
+  publish:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - { uses: actions/checkout@v4, with: { ref: gh-pages, path: site, trusted-ref: '${{ vars.TRUSTED }}' } }
+      - { uses: actions/cache/save@v4, with: { path: NOTE, key: 'k-${{ github.run_number }}' } }
+      - { uses: actions/upload-artifact@v4, with: { name: dist, path: NOTE } }";
+    let team = Team::start(workflow, configure).await;
+    team.commit_at("refs/heads/gh-pages", "site");
+
+    for (trusted, cache) in [("other", "Cache not saved"), ("gh-pages", "Cache saved")] {
+        team.set(&format!("variable set team/demo TRUSTED {trusted}")).await;
+        team.git.commit("NOTE", trusted).unwrap();
+        let ended = team.push(MAIN).await;
+        let log = &ended.is("protected_ref", "succeeded").says(0, cache).logs[0];
+        let is_vouched_for = trusted == "gh-pages";
+        assert_eq!(log.contains("add `trusted-ref: gh-pages`"), !is_vouched_for, "{log}");
+
+        let verified = Download::of(&team, &id(&ended)).await.verify("dist", "--ref main").await;
+        assert_eq!(verified.code == 0, is_vouched_for, "{}", verified.stderr);
+    }
+    team.node.stop().await;
+}

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::cli_support::{troupe, troupe_with};
 use crate::support::Alone;
+use crate::trust_support::Team;
 
 /// Returns a value of the row's shape that differs from the present one, and that value as an argument.
 fn other_value(row: &Row, present: &Value) -> (Value, String) {
@@ -94,17 +95,21 @@ async fn wrong_option_is_refused_by_its_name_and_null_changes_nothing() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn new_repository_in_a_file_gets_the_defaults_of_the_edition_that_it_names() {
-    let node = Alone::start().await;
-    let file =
-        "[repos.demo]\nclone_url = 'https://example.com/demo.git'\nedition = '0.3'\njob_statuses = true";
+#[tokio::test]
+async fn reuse_and_rootless_docker_stay_off() {
+    let team = Team::start("{on: push, jobs: {test: {runs-on: linux, steps: [run: 'true']}}}", |_| {}).await;
+    let both = async |name: &str| {
+        let (_, repo) = team.node.get(&format!("/v1/repos/{name}")).await;
+        json!([repo["reuse_setup"], repo["rootless_docker"]])
+    };
+    assert_eq!(both("team/demo").await, json!([true, "trusted"]));
 
-    let done = troupe_with(&[&node.url("")], &node.token, &["settings", "apply", "-"], file.as_bytes()).await;
-    assert_eq!(done.code, 0, "{}", done.stderr);
+    team.set("repo add team/demo --reuse-setup false --rootless-docker off").await;
+    team.set("repo add team/demo --job-statuses true").await;
+    team.register("team/demo", json!({ "clone_url": team.url("team/moved") })).await;
+    assert_eq!(both("team/demo").await, json!([false, "off"]), "another URL must not turn them on again");
 
-    let (_, repo) = node.get("/v1/repos/demo").await;
-    let found = ["reuse_setup", "combined_status", "job_statuses", "builds_merge"].map(|key| &repo[key]);
-    assert_eq!(found, [false, false, true, true], "{repo}");
-    node.stop().await;
+    team.register("team/plain", json!({ "docker": false })).await;
+    assert_eq!(both("team/plain").await, json!([true, "off"]));
+    team.node.stop().await;
 }

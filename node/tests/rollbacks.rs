@@ -226,11 +226,6 @@ async fn nothing_passes_by_the_rules_of_an_environment() {
             "{name}"
         );
     }
-
-    team.set("edition upgrade team/demo --to 0.5").await;
-    team.git.commit(FILE, &with("environment: ${{ vars.TYPO }}")).unwrap();
-    let older = team.node.finished(&push(&team, "older").await).await;
-    assert_has(&older["warnings"].to_string(), &["the name of its environment is empty"]);
     team.node.stop().await;
 }
 

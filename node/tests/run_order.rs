@@ -75,9 +75,7 @@ async fn pull_request_passes_a_matrix_and_its_replaced_commit() {
     let browser = Browser::with_token(node, &node.token).await;
     let fields = browser.fields("/settings/demo").await;
     assert_eq!(browser.post(&format!("/runs/{matrix}/prioritize"), &fields).await.status(), 303);
-    browser
-        .submit("/settings/demo?form=options&name=Runs", "cancel_replaced=on&enabled=on&edition=0.5")
-        .await;
+    browser.submit("/settings/demo?form=options&name=Runs", "cancel_replaced=on&enabled=on").await;
     // A request without the field keeps its value.
     assert_eq!(project.troupe(&["repo", "add", "demo", "--retry-flaky", "true"]).await.code, 0);
     let newest = push_to_pull_request(&project, &base, "synchronize", "three").await;

@@ -7,7 +7,6 @@ use crate::cli_support::troupe_with;
 use crate::openapi_support::Description;
 use crate::project_support::{Project, assert_has, id};
 use crate::support::{Alone, read};
-use crate::trust_support::Team;
 use crate::web::Browser;
 
 const WORKFLOW: &str = r"name: Checks
@@ -381,23 +380,4 @@ async fn only_the_rerun_of_a_pull_request_needs_no_confirmation() {
         assert_has(&project.page(&path).await, &[&format!("{attribute}=\"{path}/rerun-failed\"")]);
     }
     project.node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn old_edition_finds_only_the_workflow_whose_name_looks_like_a_qualifier() {
-    let workflow = |name: &str| {
-        format!("name: '{name}'\non: push\njobs: {{e2e: {{runs-on: linux, steps: [run: 'true']}}}}")
-    };
-    let team = Team::start(&workflow("Other"), |_| {}).await;
-    team.set("edition upgrade team/demo --to 0.4").await;
-    let found = async || {
-        let (_, page) = team.node.get("/v1/runs?repo=team/demo&search=job:e2e").await;
-        Vec::from_iter(page["items"].as_array().unwrap().iter().map(|run| run["name"].clone()))
-    };
-    team.push("refs/heads/main").await;
-    assert_eq!(found().await, ["Other"]);
-    team.git.commit(crate::trust_support::FILE, &workflow("job:e2e")).unwrap();
-    team.push("refs/heads/main").await;
-    assert_eq!(found().await, ["job:e2e"]);
-    team.node.stop().await;
 }

@@ -91,7 +91,6 @@ async fn fill(node: &Alone) {
         "network allow demo --environment Live --mode block",
         "network allow demo a.internal --outsiders",
         "role add viewer group:acme --repo demo",
-        "edition upgrade demo --to 0.4 --yes",
         "repo disable demo",
     ] {
         let done = troupe(&[&node.url("")], &node.token, &Vec::from_iter(line.split(' '))).await;

@@ -185,14 +185,5 @@ jobs: { test: { runs-on: linux, steps: [run: 'echo \"error: no discount\"; echo 
     ];
     assert_has(message["text"].as_str().unwrap(), &lines);
     assert_eq!(message["data"]["pull_request"], json!({ "number": 7, "branch": "topic" }));
-
-    team.set("edition upgrade team/demo --to 0.4 --yes").await;
-    move_topic("second");
-    team.run("pull_request", &team.pull_request(7, "team/demo")).await;
-    let older = &chat.received(2).unwrap()[1].body;
-    assert!(
-        older.contains("team/demo#2: CI failed on pull/7/head") && !older.contains("no discount"),
-        "{older}"
-    );
     team.node.stop().await;
 }

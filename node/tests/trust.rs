@@ -185,6 +185,7 @@ jobs:
 ";
     let team = team(workflow).await;
     team.set("environment set team/demo live --approval").await;
+    team.set("environment set team/demo live").await;
     let said = team.set("environment set team/demo live --ref main --wait 1s").await;
     assert!(
         said.contains("wait for approval, and wait for 1s; they can come from refs/heads/main"),
@@ -301,5 +302,22 @@ jobs:
             ended.run
         );
     }
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_for_gitea_have_the_token_under_its_other_names() {
+    let workflow = r#"on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - run: echo "got <${{ secrets.GITEA_TOKEN }}> <$FORGEJO_TOKEN>"
+"#;
+    let plain = "on: push\njobs: { test: { runs-on: linux, steps: [run: 'true'] } }";
+    let team = Team::start(plain, crate::shells::configure).await;
+    team.git.commit(".gitea/workflows/ci.yml", workflow).unwrap();
+    team.node.put("/v1/repos/team/demo/secrets/GITHUB_TOKEN", json!({ "value": "sesame" })).await;
+    team.push(MAIN).await.says(0, "got <***> <***>");
     team.node.stop().await;
 }

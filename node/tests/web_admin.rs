@@ -102,7 +102,7 @@ async fn maintainer_switches_the_reuse_of_setups_but_nothing_that_grants_more() 
     }
     assert_eq!(stored(&node).await, expected);
     assert_eq!(browser.get("/settings/demo?form=options&name=Trust").await.status(), 404);
-    for path in ["/machines", "/tokens", "/policies", "/backups", "/configuration", "/setting?kind=cluster"] {
+    for path in ["/machines", "/tokens", "/policies", "/backups", "/configuration", "/setting?kind=queue"] {
         assert_eq!(browser.get(path).await.status(), 403, "{path}");
     }
     assert!(!browser.page("/").await.contains("Set up this cluster"));

@@ -118,7 +118,7 @@ impl Default for Http {
 pub struct Queue {
     /// Maximum number of unfinished jobs, 1 to 10000000; beyond that, submits are answered with 429.
     pub max_open_jobs: u32,
-    /// Hours to keep finished runs, up to 876000. 0 means 400 days, or 30 in a cluster of an edition before 0.4.
+    /// Hours to keep finished runs, up to 876000. 0 means 400 days.
     pub retention_hours: u64,
     /// Days to keep logs, up to 36500. 0 means 90 days while runs have their default of 400, and otherwise as long as
     /// their run.

@@ -75,7 +75,7 @@ pub fn find(
 }
 
 /// Returns whether a path such as `acme/workflows` names a repository rather than the workflows of `acme`.
-/// Such repository names are common, and release 0.1 clients send them without `%2F`.
+/// Such repository names are common, and clients may send them without `%2F`.
 fn is_repo_name(method: &Method, parts: &[String], is_repo: impl Fn(&str) -> bool) -> bool {
     !parts.iter().any(|part| part.contains('/'))
         && (matches!(*method, Method::PUT | Method::DELETE) || is_repo(&parts.join("/")))

@@ -101,7 +101,7 @@ fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
 }
 
 #[test]
-fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
+fn repositories_get_a_notice_for_each_open_right() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
     Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
         repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
@@ -121,7 +121,7 @@ fn unsupported_release_is_critical_and_names_the_nodes_that_hold_it() {
     state.release = domain::Release::THIRD;
     state.nodes.update(&NodeId(3), |node| "0.3.0".clone_into(&mut node.version));
 
-    let wanted = "critical upgrade: the cluster takes no work until its members agree on release 0.4 or later, \
+    let wanted = "critical upgrade: the cluster takes no work until its members agree on release 0.6 or later, \
                   and it is at 0.3; it waits for n3";
     assert_eq!(found(&facts), [wanted]);
 }

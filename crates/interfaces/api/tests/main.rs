@@ -15,5 +15,6 @@ mod openapi;
 mod requests;
 mod routing;
 mod settings_catalog;
+mod settings_migration;
 mod stuck_work;
 mod usage;

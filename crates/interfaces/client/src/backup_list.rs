@@ -10,8 +10,8 @@ use api_model::dto::{BackupFolderView, BackupView};
 use api_model::operations::backup::ListBackups;
 use api_model::page::Page;
 
-const WHEN_BACKUPS_BEGIN: &str = "a peer takes its first after 5 minutes; the schedule is off if backup.interval_seconds \
-                                  is 0, and in a cluster from before 0.4 until `troupe edition upgrade`";
+const WHEN_BACKUPS_BEGIN: &str =
+    "a peer takes its first after 5 minutes; the schedule is off if backup.interval_seconds is 0";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

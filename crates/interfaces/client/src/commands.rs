@@ -7,8 +7,8 @@ use clap::{CommandFactory, Subcommand};
 use super::cluster_options::ClusterOptions;
 use super::{
     Client, Failure, Host, artifacts, audit, browse, caches, checkout_repo, cluster, compare, connections,
-    deliveries, dispatches, drain, editions, environments, events, health, identity, images, jobs, login,
-    logs, migrate, network, nodes, notify, output, people, pools, pull_requests, queue, raw_api, rebuild,
+    deliveries, dispatches, drain, environments, events, health, identity, images, jobs, login, logs,
+    migrate, network, nodes, notify, output, people, pools, pull_requests, queue, raw_api, rebuild,
     reference, repos, resolve, roles, runs, search, secrets, shell, statements, stored_settings, submit,
     test_statistics, tokens, top, ui, usage, variables, verify, why, workflow_policies, workflows,
 };
@@ -133,8 +133,6 @@ pub enum RemoteCommand {
     Pool(pools::Command),
     /// Show the images that the cluster builds for jobs, or build them again.
     Image(images::Args),
-    /// Show which defaults the cluster and its repositories have, or switch to newer ones.
-    Edition(editions::Args),
     /// Show, rotate or export the keys that sign the identity tokens of jobs.
     #[command(subcommand)]
     Identity(identity::Command),
@@ -244,7 +242,6 @@ async fn run_remote<H: Host>(client: &Client, command: RemoteCommand, json: bool
         RemoteCommand::Variable(command) => variables::run(client, command, json).await,
         RemoteCommand::Environment(command) => environments::run(client, command, json).await,
         RemoteCommand::Image(args) => images::run(client, args, json).await,
-        RemoteCommand::Edition(args) => editions::run(client, args, json).await,
         RemoteCommand::Pool(command) => pools::run(client, command, json).await,
         RemoteCommand::Network(command) => network::run(client, command, json).await,
         RemoteCommand::Policy(command) => workflow_policies::run(client, command, json).await,

@@ -41,19 +41,6 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, MalformedLine> {
     Ok(found)
 }
 
-/// Returns the names whose values are one line in double quotes, with an escape. Release 0.1 took those literally.
-pub fn names_with_escapes<'a>(text: &str, parsed: &'a [(String, String)]) -> Vec<&'a str> {
-    let text = with_line_feeds(text);
-    let changed = text.lines().filter_map(|line| {
-        let (name, written) = line.split_once('=')?;
-        let literal = written.trim().strip_prefix('"')?.strip_suffix('"')?;
-        // A line inside a long value must not be printed as a name.
-        let (name, value) = parsed.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name.trim()))?;
-        (literal.contains('\\') && value != literal).then_some(name.as_str())
-    });
-    changed.collect()
-}
-
 /// Lines may end in LF, CRLF or CR.
 fn with_line_feeds(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")

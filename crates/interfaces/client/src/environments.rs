@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use clap::Subcommand;
 use common::duration;
-use domain::{Edition, RepoName};
+use domain::RepoName;
 
 use super::pagination::{self, Limit, ListFormat};
 use super::{Client, Failure, checkout_repo, output, run_view, table, times};
+use api_model::Problem;
 use api_model::dto::{self, DeploymentView, EnvironmentView};
 use api_model::operations::deployments::ListDeployments;
 use api_model::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvironment};
-use api_model::operations::repos::GetRepo;
-use api_model::{Code, Problem};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -150,14 +149,6 @@ async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> 
     let refs = (any_ref || !refs.is_empty()).then_some(refs);
     let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
     let approval = (approval || no_approval).then_some(approval);
-    let names_rule = approval.is_some()
-        || prevent_self_review.is_some()
-        || refs.is_some()
-        || wait.is_some()
-        || reviewers.is_some();
-    if !names_rule && find(client, &repo, &name).await?.is_some_and(|known| known.approval) {
-        report_kept_approval(client, &repo, &name).await?;
-    }
     let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
     let answer =
         client.call_with(&PutEnvironment { repo: repo.clone(), environment: name.clone() }, &body).await?;
@@ -168,27 +159,12 @@ async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Before release 0.4, `set` without options turned the approval off. A script of that time must not go on as if it had.
-async fn report_kept_approval(client: &Client, repo: &str, name: &str) -> Result<(), Failure> {
-    let message = format!(
-        "the environment {name} keeps its approval; add --no-approval to turn it off, or --approval to keep it"
-    );
-    let repo = client.get(&GetRepo { repo: repo.to_owned() }).await?;
-    // Editions have the names of their releases.
-    let edition = repo.kept_release.unwrap_or(repo.edition);
-    if edition.is_empty() || edition.parse().is_ok_and(|edition: Edition| edition < Edition::V0_4) {
-        return Err(Problem::new(Code::Conflict, message).into());
-    }
-    output::warn([message]);
-    Ok(())
-}
-
 async fn find(client: &Client, repo: &str, name: &str) -> Result<Option<EnvironmentView>, Failure> {
     let all = client.get(&ListEnvironments { repo: repo.to_owned() }).await?.items;
     Ok(all.into_iter().find(|one| one.name.to_lowercase() == name.to_lowercase()))
 }
 
-/// Returns the other environments of the newest deployments. A node before release 0.4 lists none.
+/// Returns the other environments of the newest deployments. They are only a hint, so errors are ignored.
 async fn unregistered(client: &Client, repo: String, known: &[EnvironmentView]) -> Vec<String> {
     let request = ListDeployments { repo, limit: None, cursor: None, environment: None };
     let used = client.get(&request).await.map(|page| page.items).unwrap_or_default();

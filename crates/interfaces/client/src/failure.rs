@@ -82,10 +82,6 @@ pub enum Failure {
     #[error("{name:?} matches several {kind}; use one of these:{candidates}")]
     Ambiguous { name: String, kind: &'static str, candidates: String },
     #[error(
-        "{addr} cannot search for runs: {why}\nupgrade the node, or use a full id from `troupe runs --json`"
-    )]
-    SearchUnsupported { addr: String, why: String },
-    #[error(
         "cannot find the commit that is checked out: {0}\nuse a git checkout, or name a run from `troupe runs`"
     )]
     NoHeadCommit(#[from] super::git::Error),
@@ -109,18 +105,6 @@ pub enum Failure {
     FileExists { path: PathBuf },
     #[error("the artifact {path:?} differs from what the job kept: {what}; nothing was written")]
     CorruptArtifact { path: String, what: String },
-    #[error("cannot measure the disk of {}: {source} (see --disk)", dir.display())]
-    DiskBenchmark { dir: PathBuf, source: std::io::Error },
-    #[error(
-        "this needs {wanted} open files, but the limit is {allowed}; raise `ulimit -Hn` or use fewer clients"
-    )]
-    OpenFileLimit {
-        wanted: u64,
-        /// The hard limit, which only the system's administrator can raise.
-        allowed: u64,
-    },
-    #[error("the first {kind} failed, so there is nothing to measure: {why}")]
-    WarmUpFailed { kind: &'static str, why: String },
     #[error(
         "refusing to shorten {name} from {old} to {own}, which would delete runs or logs at the first start; \
          set it to {old} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
@@ -128,10 +112,6 @@ pub enum Failure {
     ShorterRetention { name: &'static str, own: u64, old: u64 },
     #[error("{addr} sent an incomplete or invalid backup: {source}; nothing was kept")]
     BadBackup { addr: String, source: Cause },
-    #[error("timed out waiting for {what}; see the nodes' logs for the reason")]
-    FailoverTimeout { what: &'static str },
-    #[error("{command:?} ended with {status}")]
-    HookFailed { command: String, status: String },
     #[error(transparent)]
     Checkout(#[from] super::workflow_run::checkout::Error),
     #[error("{file}: no run, because {why}; use --event for another event, or --input to run it by hand")]
@@ -197,14 +177,11 @@ impl Failure {
             | Self::WriteFolder { .. }
             | Self::SeveralJobs { .. }
             | Self::Ambiguous { .. }
-            | Self::SearchUnsupported { .. }
             | Self::NoHeadCommit(_)
             | Self::NoTerminal
             | Self::Jq(_)
             | Self::IdAndCommand
             | Self::CaCert { .. }
-            | Self::DiskBenchmark { .. }
-            | Self::OpenFileLimit { .. }
             | Self::Checkout(_)
             | Self::NoSuchJob { .. }
             | Self::WrongInput { .. }
@@ -212,10 +189,7 @@ impl Failure {
             | Self::SecretWithoutValue { .. } => 2,
             Self::NodeStillRunning { .. } => EXIT_REFUSED,
             Self::Node { exit_code, .. } => *exit_code,
-            Self::WarmUpFailed { .. }
-            | Self::FailoverTimeout { .. }
-            | Self::HookFailed { .. }
-            | Self::Interrupted => 1,
+            Self::Interrupted => 1,
             Self::NoRun { .. }
             | Self::UnknownRun { .. }
             | Self::UnknownJob { .. }

@@ -1,7 +1,6 @@
 //! `troupe health`: prints the cluster's health summary and findings. Exits with 1 if it is unhealthy.
 
 use super::{Client, Failure, output, table, times};
-use api_model::Code;
 use api_model::dto::{FindingView, TaskView};
 use api_model::operations::nodes::GetHealth;
 
@@ -22,12 +21,10 @@ pub async fn run(client: &Client, with_tasks: bool, json: bool) -> Result<u8, Fa
     Ok(u8::from(!health.well))
 }
 
-/// Prints the health findings, except notices. Prints nothing if the node's release has no health endpoint.
+/// Prints the health findings, except notices.
 pub async fn print_problems(client: &Client) -> Result<(), Failure> {
-    match client.get(&GetHealth {}).await {
-        Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => Ok(()),
-        health => print_findings(health?.findings.iter().filter(|finding| finding.severity != "notice")),
-    }
+    let health = client.get(&GetHealth {}).await?;
+    print_findings(health.findings.iter().filter(|finding| finding.severity != "notice"))
 }
 
 fn print_findings<'a>(findings: impl Iterator<Item = &'a FindingView>) -> Result<(), Failure> {

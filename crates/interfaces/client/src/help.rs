@@ -79,7 +79,6 @@ pub const GROUPS: [(&str, &[(&str, &str)]); 6] = [
             ("drain", "Stop placing jobs on a node"),
             ("pool", "Let pools of workers grow and shrink"),
             ("image", "Show or rebuild the images for jobs"),
-            ("edition", "Show the defaults, or switch to newer ones"),
             ("cluster", "Manage members and backups"),
             ("settings", "Export, compare and apply the stored settings"),
             ("api", "Send a request to the API"),

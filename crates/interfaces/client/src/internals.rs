@@ -22,7 +22,7 @@ pub mod differences {
 }
 
 pub mod env_file {
-    pub use crate::env_file::{names_with_escapes, parse};
+    pub use crate::env_file::parse;
 }
 
 pub mod event_file {
@@ -106,10 +106,6 @@ pub mod run_verdict {
 
 pub mod shell_input {
     pub use crate::shell::input::completes_escape;
-}
-
-pub mod shell_utf8 {
-    pub use crate::shell::utf8::Repair;
 }
 
 #[cfg(unix)]

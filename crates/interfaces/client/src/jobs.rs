@@ -7,7 +7,6 @@ use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
 use super::{Client, Failure, confirm_removal, logs, output, run_view, shell, table, times};
-use api_model::Code;
 use api_model::dto::{DeploymentPreview, JobView};
 use api_model::operations::deployments::PreviewDeployment;
 use api_model::operations::jobs::{ApproveJob, GetJob, ListJobs, RejectJob};
@@ -123,8 +122,7 @@ async fn warn_of_risks(client: &Client, job: JobView) -> bool {
     match client.get(&PreviewDeployment { job: job.id, rollback: None }).await {
         Ok(preview) => output::warn(preview.warnings.into_iter().map(|warning| warning.message)),
         Err(failure) => {
-            // Nodes before release 0.5 have no preview.
-            if job.environment.is_some() && !failure.has_code(Code::NoRoute) {
+            if job.environment.is_some() {
                 output::warn([format!("cannot tell what the job would change: {failure}")]);
             }
             output::warn(job.influences.iter().map(|why| format!("the job may get untrusted files: {why}")));

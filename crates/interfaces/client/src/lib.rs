@@ -23,7 +23,6 @@ mod deletion;
 mod deliveries;
 mod dispatches;
 mod drain;
-mod editions;
 mod env_file;
 mod environments;
 pub mod event_file;

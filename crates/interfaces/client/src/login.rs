@@ -106,7 +106,7 @@ fn read_token() -> Result<String, Failure> {
 /// Waits until the person has made the client's secret a token. The link has only the secret's hash, so the
 /// browser and its history never see the secret.
 async fn confirm_in_browser(client: &Client) -> Result<Reply<MeView>, Failure> {
-    // Show no link for a node that is unreachable or too old.
+    // Show no link for a node that is unreachable.
     try_token(client).await?;
     let hash = hash(client.token());
     let query = [("key", hex::encode(hash)), ("name", system::host_name())];

@@ -150,8 +150,8 @@ pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
         ),
         ("term", cluster.term.to_string()),
         ("log", format!("{} entries, {} applied by {}", cluster.last_log, cluster.applied, client.addr())),
-        ("release", table::or_dash(Some(&cluster.release))),
-        ("storage", table::or_dash(storage::summary(client).await?.as_deref())),
+        ("release", cluster.release.clone()),
+        ("storage", storage::summary(client).await?),
     ])?;
     table::print(
         &["node", "id", "role", "state", "behind"],

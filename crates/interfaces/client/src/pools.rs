@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use clap::Subcommand;
 use common::{duration, size, text};
-use domain::{Edition, NewDefault, Resources};
+use domain::Resources;
 
 use super::dispatches::parse_assignment;
 use super::pagination::ListFormat;
@@ -14,7 +14,6 @@ use super::{Client, Failure, output, table, times};
 use crate::labels;
 use api_model::Problem;
 use api_model::dto::{PoolSettingsView, PoolTrust, PoolView};
-use api_model::operations::editions::GetEditions;
 use api_model::operations::pools::{GetPool, ListPools, PutPool, RemovePool};
 
 #[derive(Debug, Subcommand)]
@@ -55,8 +54,8 @@ pub struct SetArgs {
     /// Labels of each worker, separated by commas [default: those of `troupe init`].
     #[arg(long, alias = "label", value_name = "LABEL", value_delimiter = ',')]
     labels: Option<Vec<String>>,
-    /// Jobs at the same time on each worker [default: one for every 2 CPUs and 6 GiB; 1 with --forks, with
-    /// --single-job, or before edition 0.5].
+    /// Jobs at the same time on each worker [default: one for every 2 CPUs and 6 GiB; 1 with --forks or
+    /// --single-job].
     #[arg(long, value_name = "N")]
     slots: Option<u16>,
     /// CPU for the jobs of each worker, in thousandths of a CPU [default: 2000].
@@ -134,18 +133,6 @@ impl SetArgs {
     }
 }
 
-/// The jobs of forks share a machine only if an administrator says so.
-async fn slots_of_new_pool(client: &Client, pool: &PoolSettingsView) -> Result<u16, Failure> {
-    let fitting = Resources { cpu_millis: pool.cpu_millis, memory_mib: pool.memory_mib }.fitting_slots();
-    if fitting == pool.slots || pool.single_job || pool.forks {
-        return Ok(pool.slots);
-    }
-    let edition = client.get(&GetEditions {}).await?.cluster.parse::<Edition>();
-    // An edition that this client does not know is a later one.
-    let is_earlier = edition.is_ok_and(|edition| !edition.has(NewDefault::SlotsFollowMachine));
-    Ok(if is_earlier { pool.slots } else { fitting })
-}
-
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List => {
@@ -169,8 +156,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let the_pool = format!("the {}pool {pool}", if old.is_none() { "new " } else { "" });
             let chooses_slots = old.is_none() && args.slots.is_none();
             let mut new = args.change(old.unwrap_or(first))?;
-            if chooses_slots {
-                new.slots = slots_of_new_pool(client, &new).await?;
+            // The jobs of forks share a machine only if an administrator says so.
+            if chooses_slots && !new.single_job && !new.forks {
+                new.slots =
+                    Resources { cpu_millis: new.cpu_millis, memory_mib: new.memory_mib }.fitting_slots();
             }
             let done = match &new.provider {
                 Some(provider) => {

@@ -40,7 +40,7 @@ pub enum RunName {
     Prefix(String),
     /// Without a repository, that of the checkout counts.
     Number(Option<RepoName>, u64),
-    /// A number without `#`. Release 0.4 read it as the beginning of an id, so without a repository it names no run.
+    /// A number without `#`. Without a repository, it names no run.
     BareNumber(u64),
     /// The latest attempt of the workflow's run with this `github.run_number`.
     Build {

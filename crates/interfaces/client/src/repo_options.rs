@@ -84,14 +84,9 @@ fn given_value(row: &Row, matches: &ArgMatches) -> Option<Value> {
 
 /// Returns the lines of `troupe repo show` for the options that the node knows.
 pub fn fields(repo: &RepoView, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
-    // Nodes of release 0.5 name these two options only in their negations.
-    let mut values = repo.options.0.clone();
-    values.insert("shells".to_owned(), json!(!repo.shells_off));
-    values.insert("trials".to_owned(), json!(!repo.trials_off));
-
     let mut fields = Vec::new();
     for row in options::all().filter(|row| is_wanted(row.key())) {
-        let Some(value) = values.get(row.key()) else { continue };
+        let Some(value) = repo.options.0.get(row.key()) else { continue };
         let name = if row.field.shape == Shape::List { row.key().to_owned() } else { row.flag() };
         fields.push((name.replace(['-', '_'], " ").replace("setup", "set-up"), to_text(value)));
     }
@@ -113,7 +108,6 @@ pub async fn put_repo(
     body: &dto::PutRepo,
 ) -> Result<Reply<PutRepoReply>, Failure> {
     let repo = name.to_string();
-    // An administrator's request must also work with older nodes, so it goes first.
     let refusal = match client.call_with(&PutRepo { repo: repo.clone() }, body).await {
         Err(failure) if failure.has_code(Code::Forbidden) => failure,
         answer => return answer,
@@ -123,8 +117,7 @@ pub async fn put_repo(
     {
         return Err(refusal);
     }
-    let answer = client.call_with(&PutRepoOptions { repo }, &options).await;
-    answer.map_err(|failure| if failure.has_code(Code::NoRoute) { refusal } else { failure })
+    client.call_with(&PutRepoOptions { repo }, &options).await
 }
 
 /// Returns None if the request has anything else, apart from its URL.

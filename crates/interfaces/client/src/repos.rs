@@ -330,7 +330,6 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     ];
     let options = repo_options::fields(repo, |key| !is_access_list(key));
     fields.extend(options.iter().map(|(name, value)| (name.as_str(), value.clone())));
-    fields.push(("edition", table::or_dash(Some(repo.edition.as_str()).filter(|name| !name.is_empty()))));
     fields.extend(rights_fields(repo));
     let dto::Contacts { webhook, fetch, status, unsigned_request, deployment, comment } = &repo.contacts;
     for (name, contact) in [

@@ -10,7 +10,7 @@ use super::{Client, Failure, checkout_repo, gh, output, run_view};
 use api_model::dto::{JobView, RunView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::runs::GetRun;
-use api_model::{Code, Problem, page};
+use api_model::{Problem, page};
 
 pub const RUN_HELP: &str = "Run: its id or the beginning of it, NUMBER, REPO#NUMBER, REPO#WORKFLOW:BUILD, the URL of its page, or `newest` for the newest run of the checked-out branch";
 
@@ -112,29 +112,10 @@ impl TargetArgs {
     /// Resolves the arguments to a run or job, plus an attempt number if one was given.
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let newest = Reference { run: RunName::Newest, job: None, attempt: None };
-        let given = self.target.clone().unwrap_or(newest);
-        let mut reference = given.clone().with_job(self.job.as_deref())?;
-
-        // Released programs mean a job of the newest run, also if its name looks like a number of gh.
-        if given.run == RunName::Newest
-            && matches!(reference.run, RunName::Number(..))
-            && let Some(name) = self.job.as_deref().filter(|_| self.repo.is_none())
-            && newest_run_has_job(client, name).await?
-        {
-            reference.run = RunName::Newest;
-        }
-
+        let mut reference = self.target.clone().unwrap_or(newest).with_job(self.job.as_deref())?;
         reference.run = in_repo(client, reference.run, self.repo.as_ref()).await?;
         target(client, &reference).await
     }
-}
-
-async fn newest_run_has_job(client: &Client, name: &str) -> Result<bool, Failure> {
-    let id = match checkout_repo::find_newest_run(client).await {
-        Err(Failure::NoDefault { .. }) => return Ok(false),
-        run => client.parse_id(&run?.id)?,
-    };
-    Ok(!matching_jobs(&run_view::fetch(client, id).await?, name).is_empty())
 }
 
 pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
@@ -187,15 +168,9 @@ fn latest_of_each_file(mut attempts: Vec<RunView>) -> Vec<RunView> {
     attempts
 }
 
-/// Fetches the newest runs that match `filter`. The filter must be valid: a rejection is taken to mean that
-/// the node is too old to support it.
+/// Fetches the newest runs that match `filter`.
 pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Result<Vec<RunView>, Failure> {
-    match client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await {
-        Err(Failure::Problem(problem)) if problem.code == Code::Invalid => {
-            Err(Failure::SearchUnsupported { addr: client.addr().to_owned(), why: problem.detail })
-        }
-        page => Ok(page?.items),
-    }
+    Ok(client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await?.items)
 }
 
 /// Resolves a reference to a run or job, plus an attempt number if the reference has one.

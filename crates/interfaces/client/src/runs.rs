@@ -4,7 +4,6 @@ pub(crate) mod head;
 mod latest_attempts;
 mod list;
 mod missing_run;
-mod old_node;
 mod show;
 pub(crate) mod verdict;
 mod view;

@@ -106,15 +106,6 @@ async fn export(client: &Client, secret_names: bool, json: bool) -> Result<(), F
             write!(output::Results, "{HEADER}\n{text}")?;
         }
     }
-    let repos = export.settings.get("repos").and_then(Value::as_object).into_iter().flat_map(Map::values);
-    if repos
-        .chain(export.settings.get("cluster"))
-        .any(|table| table["edition"] == domain::Edition::V0_2.as_str())
-    {
-        output::warn([
-            "another cluster takes this file only if it was founded with edition 0.2; to avoid that, run `troupe edition upgrade` first",
-        ]);
-    }
     output::warn(&export.warnings);
     if export.unnamed_secrets > 0 {
         let secrets = count(export.unnamed_secrets as usize, "secret");

@@ -33,15 +33,7 @@ pub async fn run(client: &Client, Args { repo, month, csv, waste }: Args, json: 
         }
         return Ok(0);
     }
-    let request =
-        GetUsage { repo: repo.clone(), month: month.clone(), waste: (waste || !json).then_some(true) };
-    let answer = match client.call(&request).await {
-        Err(Failure::Problem(problem)) if !waste && problem.field.as_deref() == Some("waste") => {
-            output::notice("this node is too old to search for waste");
-            client.call(&GetUsage { repo, month, waste: None }).await?
-        }
-        answer => answer?,
-    };
+    let answer = client.call(&GetUsage { repo, month, waste: (waste || !json).then_some(true) }).await?;
     if json {
         return output::print_json(&answer).map(|()| 0);
     }

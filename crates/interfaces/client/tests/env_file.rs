@@ -1,6 +1,6 @@
 //! Reading files with one `NAME=VALUE` on each line.
 
-use client::internals::env_file::{names_with_escapes, parse};
+use client::internals::env_file::parse;
 
 #[test]
 fn files_are_read_as_people_write_them() {
@@ -36,10 +36,4 @@ B='a\nb'"#,
         let wrong = parse(text).unwrap_err().to_string();
         assert!(wrong.starts_with(line) && !wrong.contains("hunter"), "{wrong}");
     }
-}
-
-#[test]
-fn only_values_that_an_escape_changes_are_named() {
-    let text = [r#"a="x\ny""#, r"B='x\ny'", r#"C="x\y""#, r#"D="x""#, r#"# E="\n""#].join("\n");
-    assert_eq!(names_with_escapes(&text, &parse(&text).unwrap()), ["A"]);
 }

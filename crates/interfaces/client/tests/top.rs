@@ -14,7 +14,8 @@ fn snapshot() -> Snapshot {
     let node = |name: &str, busy: u16, slots: u16, lost: bool| {
         json!({ "id": name, "name": name, "http_addr": "", "cluster_addr": "", "labels": ["linux"],
             "cpu_millis": 1, "memory_mib": 1, "slots": slots, "busy": busy, "drain": false, "leaving": false,
-            "lost": lost, "version": "" })
+            "lost": lost, "version": "", "unreachable": false, "obstacles": [], "pool": "", "attributes": {},
+            "taints": [], "disk_mib": 0, "reserved_disk_mib": 0, "devices": {}, "busy_devices": {}, "worker": false })
     };
     let nodes = json!([node("one", 1, 64, false), node("two", 0, 2, true)]);
     let queue = vec![JobView { reason: Some("all nodes are full".to_owned()), ..job("test", "queued") }];

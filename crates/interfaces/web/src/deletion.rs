@@ -116,10 +116,6 @@ pub(super) async fn submit(visit: &Visit, id: &str, form: &Form) -> Answer {
     let run = id.to_string();
     let mut next = format!("/runs/{id}");
     match Part::from_query(visit)? {
-        // In release 0.4, the form that deletes a run has a box for only its logs. It may still be open in a browser.
-        Part::Whole if form.is_checked("only_logs") => {
-            visit.post(DeleteLogs { run, job: None }, form, &()).await?
-        }
         Part::Logs => visit.post(DeleteLogs { run, job: form.optional("job") }, form, &()).await?,
         Part::Whole => {
             next = url(

@@ -11,14 +11,12 @@ pub struct ActorView {
     /// Type of the actor, such as `Scheduler`; `Task` for a loop that an actor supervises.
     pub kind: String,
     /// Name of the actor that supervises this one; null if the root of the node does.
-    #[serde(default)]
     pub supervisor: Option<String>,
     /// Current state of the actor.
     pub state: ActorState,
     /// Time when the actor started or stopped.
     pub since: u64,
     /// Time when the actor last made progress; null for supervisors and runners, and in its first second.
-    #[serde(default)]
     pub progress_at: Option<u64>,
     /// Number of restarts since the node started.
     pub restarts: u64,

@@ -18,7 +18,6 @@ pub struct AttemptView {
     #[schemars(extend("pattern" = NODE_ID))]
     pub node: String,
     /// Name of that node, even if it has been removed.
-    #[serde(default)]
     pub node_name: Option<String>,
     /// Fence of the attempt: the log index of the entry that placed it.
     pub fence: u64,
@@ -38,7 +37,6 @@ pub struct AttemptView {
     /// Files that the attempt kept, at most 2,000.
     pub artifacts: Vec<ArtifactView>,
     /// True if `artifacts` is incomplete, because there are too many files or their list cannot be read now.
-    #[serde(default)]
     pub artifacts_incomplete: bool,
     /// Size of the output in bytes; known once the attempt has ended.
     pub log_bytes: u64,
@@ -81,7 +79,6 @@ impl AttemptView {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StepView {
     /// Display name of the step.
-    #[serde(default)]
     pub name: String,
     /// Exit code; null if the step has not exited or was ended by a signal.
     pub exit_code: Option<i32>,
@@ -100,7 +97,6 @@ pub struct StepView {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ArtifactView {
     /// Artifact name given to `actions/upload-artifact`; empty for a file selected by `x-troupe.artifacts`.
-    #[serde(default)]
     pub name: String,
     /// Path of the file: relative to the root of a named artifact, otherwise to the workspace.
     pub path: String,
@@ -110,7 +106,6 @@ pub struct ArtifactView {
     #[schemars(extend("pattern" = SHA256))]
     pub sha256: String,
     /// Unix permissions as a number, such as 493 for `rwxr-xr-x`; null if the file was stored without them.
-    #[serde(default)]
     pub mode: Option<u32>,
 }
 

@@ -28,13 +28,10 @@ pub struct AuditView {
     /// What the action was about, as text for people.
     pub target: String,
     /// The target with names in place of ids, as far as the record has them.
-    #[serde(default)]
     pub summary: String,
     /// The settings that the action has changed, with old and new values. Empty in records before release 0.5.
-    #[serde(default)]
     pub changes: Vec<SettingChangeView>,
     /// Number of further changed settings, for which the record had no room.
-    #[serde(default)]
     pub omitted_changes: u32,
     /// `ok` or `refused`.
     #[schemars(extend("enum" = ["ok", "refused"]))]

@@ -40,36 +40,26 @@ pub struct NodeView {
     /// True if the node's lease has expired.
     pub lost: bool,
     /// True if the answering node cannot reach this node.
-    #[serde(default)]
     pub unreachable: bool,
     /// Human-readable reasons why the node takes no work; empty if it can work.
-    #[serde(default)]
     pub obstacles: Vec<String>,
     /// Version of the `troupe` binary.
     pub version: String,
     /// Pool that the node belongs to.
-    #[serde(default)]
     pub pool: String,
     /// Attributes that the expressions of jobs can test.
-    #[serde(default)]
     pub attributes: BTreeMap<String, String>,
     /// Taints of the node. It takes only jobs that tolerate all of them.
-    #[serde(default)]
     pub taints: Vec<String>,
     /// Disk space for jobs, in MiB.
-    #[serde(default)]
     pub disk_mib: u32,
     /// Disk space that jobs have reserved now, in MiB.
-    #[serde(default)]
     pub reserved_disk_mib: u32,
     /// IDs of its devices, by kind.
-    #[serde(default)]
     pub devices: BTreeMap<String, Vec<String>>,
     /// Number of devices in use by jobs, by kind.
-    #[serde(default)]
     pub busy_devices: BTreeMap<String, u32>,
     /// True if the node only runs jobs; false for a peer.
-    #[serde(default)]
     pub worker: bool,
     /// Name of the peer that a worker has linked to last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -132,10 +122,8 @@ pub struct ClusterView {
     /// How far each member is behind; empty unless the answering node is the leader.
     pub lag: Vec<Lag>,
     /// Release that all members have agreed on, as `MAJOR.MINOR`. Members cannot go back to an earlier one.
-    #[serde(default)]
     pub release: String,
     /// Encryption keys that are in use or are in a node's `secrets.key_file`. The current key comes first.
-    #[serde(default)]
     pub secret_keys: Vec<SecretKeyView>,
 }
 
@@ -288,13 +276,10 @@ pub struct TokenView {
     pub reusable: bool,
     /// Names and prefixes of the repositories to which the token is limited; null if it has its right for the
     /// whole cluster.
-    #[serde(default)]
     pub repos: Option<Vec<String>>,
     /// True if the token is limited, and its right also applies to ad hoc jobs.
-    #[serde(default)]
     pub ad_hoc: bool,
     /// True if the token belongs to a person's signed-in browser.
-    #[serde(default)]
     pub is_browser: bool,
 }
 

@@ -150,7 +150,6 @@ pub struct ConnectionView {
     /// The claim that lists a person's groups. Only an identity provider uses it.
     pub groups_claim: String,
     /// True if its people have the same names in the forges that send webhooks.
-    #[serde(default)]
     pub forge_names: bool,
     /// Further scopes that are requested from an identity provider.
     pub scopes: Vec<String>,
@@ -234,11 +233,10 @@ pub struct RepoEnabled {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RepoDisabled {
     /// Name of the repository. It keeps its runs, secrets and all other settings.
-    #[serde(default)]
     pub disabled: String,
-    /// Empty, because the repository is not removed. Only in edition 0.4 it is the same as `disabled`.
+    /// Empty, because the repository is not removed.
     pub removed: String,
-    /// What was not removed, here or in the forge.
+    /// What was not removed in the forge.
     pub warnings: Vec<String>,
 }
 

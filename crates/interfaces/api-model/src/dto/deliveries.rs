@@ -32,17 +32,14 @@ pub struct DeliveryView {
     #[schemars(extend("pattern" = ULID))]
     pub id: String,
     /// Name of the repository; null if it was removed.
-    #[serde(default)]
     pub repo: Option<String>,
     /// Kind of the event.
     #[serde(default)]
     #[schemars(extend("enum" = EVENTS))]
     pub event: String,
     /// Ref that the event names; empty if it concerns the default branch.
-    #[serde(default)]
     pub git_ref: String,
     /// The commit that the event names. Empty if it names none.
-    #[serde(default)]
     pub commit: String,
     /// State: `pending`, `expanding` or `expanded`.
     #[schemars(extend("enum" = DELIVERY_STATES))]

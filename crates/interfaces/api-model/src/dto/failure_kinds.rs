@@ -25,7 +25,6 @@ pub struct FailureKindView {
     /// True if the base branch may have failed for longer.
     pub may_be_older: bool,
     /// True if `base_commit` fails in the same test or step, but with another message.
-    #[serde(default)]
     pub has_other_message: bool,
     /// Number of recent commits on which the test both passed and failed with this message.
     pub flaky_commits: u32,

@@ -29,7 +29,6 @@ pub struct FailureView {
     /// Number of the log line that most likely explains the failure.
     pub log_line: Option<u64>,
     /// True if no line stands out, so that `log_line` is only the step's last line.
-    #[serde(default)]
     pub is_unsure: bool,
     /// Up to 30 lines around that line.
     pub output: Vec<LineView>,
@@ -45,7 +44,6 @@ pub struct FailedTestView {
     /// Source file in which it failed, as its runner prints it.
     pub file: Option<String>,
     /// The same file relative to the repository; null if that is unknown.
-    #[serde(default)]
     pub path: Option<String>,
     /// Line in that file.
     pub line: Option<u32>,
@@ -85,22 +83,13 @@ impl FailedTestView {
     /// Returns a few words for people on whether the failure is new; `None` if that is unknown.
     #[must_use]
     pub fn describe_history(&self) -> Option<String> {
-        if let Some(kind) = &self.kind {
-            // Without a result of the base commit, the branch's last result is the best hint.
-            let last = self.base.as_ref().filter(|_| kind.missing.is_some()).map(|base| {
-                let ended = if base.failing_since.is_some() { "failed" } else { "did not fail" };
-                format!("; it {ended} in the last run of {}", base.branch)
-            });
-            return Some(format!("{}{}", kind.description, last.unwrap_or_default()));
-        }
-        // A node of release 0.4 sends no kind.
-        if self.flaky {
-            return Some("flaky: it has also passed on this commit".to_owned());
-        }
-        let BaseResultView { branch, failing_since, may_be_older } = self.base.as_ref()?;
-        let Some(commit) = failing_since else { return Some(format!("new: it did not fail on {branch}")) };
-        let at_least = if *may_be_older { "at least " } else { "" };
-        Some(format!("also fails on {branch}, {at_least}since {}", commit.get(..7).unwrap_or(commit)))
+        let kind = self.kind.as_ref()?;
+        // Without a result of the base commit, the branch's last result is the best hint.
+        let last = self.base.as_ref().filter(|_| kind.missing.is_some()).map(|base| {
+            let ended = if base.failing_since.is_some() { "failed" } else { "did not fail" };
+            format!("; it {ended} in the last run of {}", base.branch)
+        });
+        Some(format!("{}{}", kind.description, last.unwrap_or_default()))
     }
 }
 

@@ -17,7 +17,6 @@ pub struct HealthView {
     /// Problems and notices, the most severe first.
     pub findings: Vec<FindingView>,
     /// The background tasks that have run on each node since its start.
-    #[serde(default)]
     pub tasks: Vec<TaskView>,
 }
 
@@ -42,7 +41,7 @@ pub struct TaskView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `tasks`, `quarantine`,
-    /// `lag`, `clocks`, `certificates`, `ca`, `identities`, `settings`, `access`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
+    /// `lag`, `clocks`, `certificates`, `ca`, `identities`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
     /// `traces`, `trust`, `upgrade`, `backup`, `backup_failures` or `backup_damage`.
     pub check: String,
     /// `critical`, `warning` or `notice`.

@@ -22,7 +22,6 @@ pub struct JobView {
     /// Unique key in the run: the job's id in the workflow file, with a suffix for a member of a group.
     pub key: String,
     /// Display name of the job.
-    #[serde(default)]
     pub name: String,
     /// Kind of job: `job`, `group` (stands for its members and does not run itself) or `undecided` (depends
     /// on how other jobs end).
@@ -30,10 +29,8 @@ pub struct JobView {
     #[serde(default)]
     pub form: String,
     /// Key of the group (a matrix or a called workflow) that the job belongs to.
-    #[serde(default)]
     pub group: Option<String>,
     /// Keys of the jobs that must finish first.
-    #[serde(default)]
     pub needs: Vec<String>,
     /// ID of the original job, if a rerun reused its result. The original run may have been removed since.
     #[schemars(extend("pattern" = JOB_ID))]
@@ -47,7 +44,6 @@ pub struct JobView {
     #[schemars(schema_with = "names::outcome")]
     pub outcome: Option<String>,
     /// True if the run does not fail with this job (`continue-on-error`).
-    #[serde(default)]
     pub may_fail: bool,
     /// Number of attempts so far.
     pub attempts: u16,
@@ -55,34 +51,27 @@ pub struct JobView {
     #[schemars(extend("pattern" = NODE_ID))]
     pub node: Option<String>,
     /// Name of that node, even if it has been removed.
-    #[serde(default)]
     pub node_name: Option<String>,
     /// Why the job is waiting or, once it has finished, why it did not succeed.
-    #[serde(default)]
     pub reason: Option<String>,
     /// True if someone cancelled the job.
     pub cancel_requested: bool,
     /// Name of the environment that the job is for.
-    #[serde(default)]
     pub environment: Option<String>,
     /// Who approved the job for its environment.
-    #[serde(default)]
     pub approved_by: Option<String>,
     /// What the approver wrote; missing if nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval_comment: Option<String>,
     /// Time of the next attempt after a failed one.
-    #[serde(default)]
     pub retry_at: Option<u64>,
     /// Priority. A higher priority moves the job forward within its share.
     pub priority: i8,
     /// Labels that the node must have.
     pub labels: Vec<String>,
     /// The job's other requirements for its node.
-    #[serde(default)]
     pub requirements: RequirementsView,
     /// IDs of the devices that the job has now, by kind.
-    #[serde(default)]
     pub devices: BTreeMap<String, Vec<String>>,
     /// Time when the job was last queued.
     pub queued_at: Option<u64>,
@@ -93,7 +82,6 @@ pub struct JobView {
     /// Time when the job finished.
     pub finished_at: Option<u64>,
     /// Time when the job's container was paused; null unless it is paused.
-    #[serde(default)]
     pub paused_at: Option<u64>,
     /// For a failed job that a debug run keeps, the time when it finishes unless it is released earlier. Its
     /// state is `running` until then.

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct StepEvent {
     /// Number of the step, from 1.
     pub step: u32,
-    /// Display name of the step. Nodes of release 0.1 do not send it.
-    #[serde(default)]
+    /// Display name of the step.
     pub name: String,
     /// Time in milliseconds since 1970.
     pub at: u64,

@@ -61,7 +61,6 @@ pub struct MemberRemoved {
     /// Name that the member had. Another node can use it now.
     pub name: String,
     /// Data that depended on the member when it was removed.
-    #[serde(default)]
     pub storage: NodeStorageView,
 }
 

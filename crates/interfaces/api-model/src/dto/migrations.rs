@@ -104,7 +104,6 @@ pub struct ComparedWorkflowView {
     /// Number of pairs of runs that were compared.
     pub runs: u64,
     /// Number of further pairs, which prove nothing because jobs were skipped here.
-    #[serde(default)]
     pub not_compared: u64,
     /// The pairs whose verdicts differ, newest first.
     pub differences: Vec<DifferenceView>,

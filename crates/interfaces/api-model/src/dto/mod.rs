@@ -14,7 +14,6 @@ mod deletion;
 mod deliveries;
 mod deployments;
 mod dispatches;
-mod editions;
 mod events;
 mod failure_kinds;
 mod failures;
@@ -84,7 +83,6 @@ pub use deployments::{
     DeploymentWarning, NO_APPROVER, RollbackView,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
-pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
 pub use events::EventView;
 pub use failure_kinds::FailureKindView;
 pub use failures::{BaseResultView, FailedTestView, FailureView, LineView};

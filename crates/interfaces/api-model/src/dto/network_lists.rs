@@ -18,7 +18,7 @@ pub enum NetworkMode {
     Warn,
     /// The list is kept, but has no effect.
     Off,
-    /// Only for forks and outside events: a shorter prefix decides, or else the repository's edition.
+    /// Only for forks and outside events: a shorter prefix decides, or else it is refused.
     Inherit,
 }
 
@@ -44,7 +44,7 @@ pub struct NetworkListsView {
     pub lists: Vec<NetworkListView>,
     /// What happens when a fork or an outside event connects to a private address; null unless one repository was named.
     pub outsiders_mode: Option<NetworkMode>,
-    /// The nodes that cannot block such connections, if only the edition asks for it and so keeps no job from them.
+    /// The nodes that cannot block such connections, if no list asks for that, so that they still get such jobs.
     pub unguarded_nodes: Vec<String>,
 }
 

@@ -64,7 +64,6 @@ pub struct RuleView {
     /// Whether the rule sends a message on failure and on recovery.
     pub on: Vec<NotifyOn>,
     /// True if it also does for `approval`, which `on` leaves out because older clients cannot read it.
-    #[serde(default)]
     pub on_approval: bool,
     /// Scheme, host and port that webhooks go to; null for mail.
     pub server: Option<String>,

@@ -181,7 +181,6 @@ pub struct PoolView {
     /// Number of queued jobs that would start if it had more nodes.
     pub unmet_jobs: u32,
     /// Highest trust level of the jobs that it takes.
-    #[serde(default)]
     pub trust: String,
     /// Its settings; null if it only exists because nodes name it.
     pub settings: Option<PoolSettingsView>,

@@ -24,10 +24,8 @@ pub struct QueueView {
     /// named in the policy.
     pub scopes: Vec<ScopeView>,
     /// Total weight of the shares with open jobs that `scopes` leaves out, because the token may not see them.
-    #[serde(default)]
     pub hidden_weight: u64,
     /// Total usage of the shares that `scopes` leaves out.
-    #[serde(default)]
     pub hidden_usage: u64,
     /// The queued jobs with the earliest due times. Within a share, jobs start in this order. Among shares,
     /// the share with the lowest usage relative to its weight goes next.
@@ -69,7 +67,6 @@ pub struct TurnView {
     /// Place among the queued jobs of its share, from 1.
     pub position: u64,
     /// What decides the position beyond age and priority.
-    #[serde(default)]
     pub order: Vec<OrderView>,
     /// Due time. Jobs submitted after this time cannot overtake this job in its share. It is not a start
     /// time.

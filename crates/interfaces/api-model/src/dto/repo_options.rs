@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use cluster_state::options::{self, Literal, OptionType, RepoOption, Row};
+use cluster_state::options::{self, OptionType, RepoOption, Row, SHARES_ACTIONS_WITH, SUBMODULES};
 use cluster_state::{Editor, Shape};
-use domain::{Edition, Repo};
+use domain::Repo;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -104,6 +104,10 @@ fn is_for_maintainers(row: &Row) -> bool {
     row.field.editor == Editor::Maintainer
 }
 
+fn may_be_null(row: &Row) -> bool {
+    [SUBMODULES.row.key(), SHARES_ACTIONS_WITH.row.key()].contains(&row.key())
+}
+
 fn property(row: &Row, is_nullable: bool, description: &str) -> (String, Value) {
     let (name, mut schema) = match row.field.shape {
         Shape::Flag => ("boolean", json!({})),
@@ -159,9 +163,9 @@ impl JsonSchema for OptionsView {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let properties = options::all().map(|row| match row.default_in(Edition::V0_2) {
-            Literal::NoList => property(row, true, &format!("{} Null allows all.", row.field.help)),
-            _ => property(row, false, row.field.help),
+        let properties = options::all().map(|row| match may_be_null(row) {
+            true => property(row, true, &format!("{} Null allows all.", row.field.help)),
+            false => property(row, false, row.field.help),
         });
         json_schema!({
             "type": "object",

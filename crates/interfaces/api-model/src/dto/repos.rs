@@ -123,49 +123,31 @@ pub struct RepoView {
     pub cloned_with: String,
     /// Where commit statuses are reported; null if they are not.
     pub statuses: Option<StatusesView>,
-    /// The edition whose defaults the repository has, such as `0.4`.
-    #[serde(default)]
-    pub edition: String,
-    /// A release newer than the edition, some of whose defaults the repository has kept; usually missing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String")]
-    pub kept_release: Option<String>,
     /// Seconds between two requests to the git server for changes; 0 if it is not polled.
-    #[serde(default)]
     pub poll_seconds: u32,
     /// True if it runs in shadow: its runs report nothing and deploy nothing.
-    #[serde(default)]
     pub shadow: bool,
     /// Branches that are protected because the forge protects them.
-    #[serde(default)]
     pub forge_protected_branches: Vec<String>,
     /// True if nobody may open a shell in its jobs.
-    #[serde(default)]
     pub shells_off: bool,
     /// True if it takes no trials.
-    #[serde(default)]
     pub trials_off: bool,
     /// Why it starts no runs; missing if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("enum" = ["disabled", "archived", "moved"]))]
     pub inactive: Option<String>,
     /// The repository's id in this cluster. It changes if a different clone URL replaces the repository.
-    #[serde(default)]
     pub id: u64,
     /// The repository's id on its forge. If null, `github.repository_id` is the value of `id`.
-    #[serde(default)]
     pub forge_id: Option<u64>,
     /// The repository owner's id on the forge; null if none is registered.
-    #[serde(default)]
     pub forge_owner_id: Option<u64>,
     /// Name of the connection through which the repository was enabled; null if it was registered by hand.
-    #[serde(default)]
     pub connection: Option<String>,
     /// True if anyone may read the repository's runs, logs and artifacts.
-    #[serde(default)]
     pub public: bool,
     /// The last webhook, fetch and commit status.
-    #[serde(default)]
     pub contacts: Contacts,
     /// Time when the repository was registered.
     pub created_at: u64,
@@ -209,8 +191,6 @@ impl RepoView {
             cloned_with: cloned_with.to_owned(),
             statuses: statuses
                 .map(|to| StatusesView { forge: to.forge.clone(), api_url: to.api_url.clone() }),
-            edition: repo.edition().to_string(),
-            kept_release: state.kept_release_of(repo).map(|release| release.to_string()),
             poll_seconds: *repo.poll_seconds,
             shadow: status.shadow.is_some(),
             forge_protected_branches: repo.forge_protected_branches().to_vec(),

@@ -115,7 +115,6 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "is_default")]
     pub trial: bool,
     /// True if its repository was in shadow. It then reports nothing and deploys nothing.
-    #[serde(default)]
     pub shadow: bool,
     /// The inputs of a dispatch, with their defaults; only in the answer for a single run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -173,20 +172,17 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rebuilds: Vec<RebuildView>,
     /// Who asked for the rerun, as `token:ID`.
-    #[serde(default)]
     pub rerun_by: Option<String>,
     /// For a rerun with `debug`, how long it keeps each job that fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_seconds: Option<u32>,
     /// True if the run was cancelled by someone or by a run of its concurrency group. Jobs with
     /// `if: always()` still run.
-    #[serde(default)]
     pub cancel_requested: bool,
     /// How the run ended; null until it has.
     #[schemars(schema_with = "names::outcome")]
     pub outcome: Option<String>,
     /// True if the run has not ended, but can no longer succeed because a job has failed.
-    #[serde(default)]
     pub failing: bool,
     /// Number of its jobs that were skipped because no node has their labels.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -202,19 +198,14 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_end_at: Option<u64>,
     /// Time when the run was paused; null unless it is paused.
-    #[serde(default)]
     pub paused_at: Option<u64>,
     /// Who paused the run; null unless it is paused.
-    #[serde(default)]
     pub paused_by: Option<String>,
     /// True if the run waits for approval, because its commits come from someone who may not push.
-    #[serde(default)]
     pub needs_approval: bool,
     /// True if a job of the run waits for a reviewer's approval.
-    #[serde(default)]
     pub needs_review: bool,
     /// Who approved the run.
-    #[serde(default)]
     pub approved_by: Option<String>,
     /// Warnings that do not prevent the run. Warnings about the workflow file begin with
     /// `FILE:LINE:COLUMN: `.

@@ -97,16 +97,12 @@ pub struct EnvironmentView {
     /// True if jobs for this environment wait for approval.
     pub approval: bool,
     /// True if whoever pushed, dispatched or reran a run cannot approve its jobs.
-    #[serde(default)]
     pub prevent_self_review: bool,
     /// Patterns of the refs whose runs may use the environment; empty for all.
-    #[serde(default)]
     pub refs: Vec<String>,
     /// Seconds that the environment's jobs wait before they start.
-    #[serde(default)]
     pub wait_seconds: u32,
     /// Who may approve and reject the environment's jobs; empty for every developer.
-    #[serde(default)]
     pub reviewers: Vec<String>,
     /// Time when the environment was registered or last changed.
     pub changed_at: u64,

@@ -21,10 +21,8 @@ pub struct StorageView {
     /// Logs of ended attempts that a node has yet to seal.
     pub unsealed_logs: u64,
     /// Finished runs that have left the peers' memory.
-    #[serde(default)]
     pub old_runs: u64,
     /// Segments of those runs that this node's index lacks.
-    #[serde(default)]
     pub unindexed_segments: u64,
 }
 
@@ -38,7 +36,6 @@ pub struct NodeStorageView {
     /// Caches that only this node has.
     pub caches: u64,
     /// Statements about artifacts that only this node has.
-    #[serde(default)]
     pub statements: u64,
     /// Blobs and logs that still have to be copied to other nodes. The number falls to 0 while the node
     /// drains.
@@ -55,10 +52,8 @@ pub struct LostOutputView {
     /// Number of caches.
     pub caches: u64,
     /// Number of statements about artifacts.
-    #[serde(default)]
     pub statements: u64,
     /// Number of old runs.
-    #[serde(default)]
     pub runs: u64,
     /// The logs and artifacts, newest first. The API lists at most 1,000, and none of runs that have left memory.
     pub items: Vec<LostItem>,

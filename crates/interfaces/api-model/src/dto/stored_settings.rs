@@ -12,7 +12,6 @@ pub struct SettingsExport {
     /// Number of secrets for jobs that `settings` does not name.
     pub unnamed_secrets: u64,
     /// What else `settings` leaves out, because no cluster would take it.
-    #[serde(default)]
     pub warnings: Vec<String>,
 }
 

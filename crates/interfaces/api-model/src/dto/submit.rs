@@ -66,8 +66,7 @@ pub struct Submit {
     /// Glob patterns of the files to keep, relative to the workspace, without `..`.
     #[serde(default)]
     pub artifacts: Vec<String>,
-    // The remaining fields are sent only if set: release 0.1 refuses them, and a retry with the same
-    // idempotency key must have the same bytes.
+    // The remaining fields are sent only if set: a retry with the same idempotency key must have the same bytes.
     /// Expression over the node's attributes that must be true, such as `arch == arm64 && kernel >= 6.1`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub require: Option<String>,

@@ -52,7 +52,6 @@ impl TestCounts {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepoTestsView {
     /// Name of the repository.
-    #[serde(default)]
     pub repo: String,
     /// Number of runs that this is based on: the last 500, without trials, shadow runs and the runs of outsiders.
     pub runs: u32,

@@ -33,7 +33,6 @@ pub struct SetupView {
     /// How long the steps take that a snapshot replaces, in milliseconds. For a hit, less the time to get and restore it.
     pub millis: u64,
     /// How much longer a hit has taken than doing without the snapshot, in milliseconds. `millis` is then 0.
-    #[serde(default)]
     pub lost_millis: u64,
     /// Why it is a miss; otherwise null.
     pub why: Option<String>,

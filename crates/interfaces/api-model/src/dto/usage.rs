@@ -55,10 +55,8 @@ pub struct UsageRow {
     /// Number of attempts.
     pub attempts: u64,
     /// Number of them that have succeeded. Releases before 0.5 did not count them.
-    #[serde(default)]
     pub succeeded: u64,
     /// Number of them that have failed, timed out or were lost. Releases before 0.5 did not count them.
-    #[serde(default)]
     pub failed: u64,
     /// How long they held their slots, in seconds.
     pub machine_seconds: u64,

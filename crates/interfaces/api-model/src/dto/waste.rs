@@ -15,7 +15,6 @@ pub struct WasteView {
     /// The hours of the day in which people's runs waited in the queue; the longest wait first.
     pub waiting_hours: Vec<WaitingHourView>,
     /// What the same runs have cost on each day; the oldest day first.
-    #[serde(default)]
     pub days: Vec<UsageDayView>,
     /// If there are too many runs, the time of the oldest one that counts; otherwise null.
     pub cut_at: Option<u64>,

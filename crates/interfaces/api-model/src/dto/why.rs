@@ -49,7 +49,6 @@ pub struct ExplanationView {
     /// Place among the queued jobs of its share, from 1.
     pub position: u64,
     /// What decides the position beyond age and priority.
-    #[serde(default)]
     pub order: Vec<OrderView>,
     /// Due time. Jobs submitted after this time cannot overtake this job in its share. It is not a start
     /// time.

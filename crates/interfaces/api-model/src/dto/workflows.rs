@@ -20,10 +20,8 @@ pub struct WorkflowView {
     /// Inputs for a manual start.
     pub inputs: Vec<InputView>,
     /// True if `inputs` is empty because they are too large to store. The workflow still takes them.
-    #[serde(default)]
     pub inputs_omitted: bool,
     /// True if the workflow is switched off, and starts no runs.
-    #[serde(default)]
     pub disabled: bool,
     /// How it stands on the default branch: `passed`, `passed_in_part`, `failed` or `invalid`; missing without a result.
     #[serde(default, skip_serializing_if = "Option::is_none")]

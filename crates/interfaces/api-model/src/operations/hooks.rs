@@ -18,9 +18,9 @@ operation! {
     /// already accepted within the last 24 hours is answered with the earlier delivery, even if its id is
     /// different. There are two exceptions: a push that starts at the commit where the previous push to its
     /// ref ended counts as new, and Standard Webhooks are recognized by their signed id. A push to several
-    /// refs becomes one delivery for each ref. From edition 0.5, the body of one of a ref's last 16 moves is
-    /// recognized without a time limit, and a push with the same two commits as the last push to its ref is
-    /// also answered with the earlier delivery.
+    /// refs becomes one delivery for each ref. The body of one of a ref's last 16 moves is recognized without
+    /// a time limit, and a push with the same two commits as the last push to its ref is also answered with
+    /// the earlier delivery.
     ReceiveWebhook: POST "/v1/hooks/{repo}" { repo: String },
     access: Signature,
     tag: "repositories",

@@ -12,7 +12,6 @@ pub mod deliveries;
 pub mod deployments;
 pub mod describe;
 pub mod dispatches;
-pub mod editions;
 pub mod environments;
 pub mod events;
 pub mod failures;

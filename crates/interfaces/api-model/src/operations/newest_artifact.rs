@@ -10,7 +10,7 @@ operation! {
     /// Download the newest artifact of a workflow and branch
     ///
     /// Takes it from the newest successful run that has it. Pull requests do not count, nor do runs
-    /// whose statements are marked as untrusted. Edition 0.5 also skips a commit whose push has failed.
+    /// whose statements are marked as untrusted. It also skips a commit whose push has failed.
     ReadNewestArtifact: GET "/v1/latest/{repo}/{workflow}" { repo: String, workflow: String },
     access: Read,
     limited_tokens: true,

@@ -2,7 +2,7 @@
 
 use common::text::{count, relative};
 use domain::settings::{BACKUP_INTERVAL_SECONDS, SettingType as _};
-use domain::{BackupFailure, CopyLocation, Edition, Timestamp};
+use domain::{BackupFailure, CopyLocation, Timestamp};
 
 use super::assessment::Severity::{Notice, Warning};
 use super::assessment::{Facts, Finding};
@@ -56,9 +56,6 @@ pub(super) fn age(facts: &Facts) -> Vec<Finding> {
             |at| format!("the last backup was taken {}", ago(at)),
         );
         let advice = match interval {
-            Some(_) if facts.state.edition() < Edition::V0_4 => {
-                "schedule backups with `troupe edition upgrade` or backup.bucket, or take one with `troupe cluster backup FILE`"
-            }
             Some(_) => {
                 "wait until a peer has run for 5 minutes, or take one with `troupe cluster backup FILE`"
             }

@@ -42,11 +42,7 @@ fn stuck_time(facts: &Facts) -> Option<Finding> {
             "the cluster's stored time is {} ahead, so its timers stand still",
             duration::format(lead)
         );
-        Finding::new(
-            Warning,
-            problem,
-            "the leader sets it back once all nodes have release 0.4 or a later one",
-        )
+        Finding::new(Warning, problem, "wait until the leader sets it back")
     })
 }
 

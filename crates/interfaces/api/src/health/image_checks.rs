@@ -1,7 +1,7 @@
 //! The health check of the runner images. Does no I/O.
 
 use common::text::relative;
-use domain::{Edition, ImageKey, MissingKind, MissingTool, NewDefault};
+use domain::{ImageKey, MissingKind, MissingTool};
 
 use super::assessment::Severity::{Notice, Warning};
 use super::assessment::{Facts, Finding};
@@ -33,7 +33,7 @@ pub(super) fn images(facts: &Facts) -> Vec<Finding> {
             findings.push(Finding::new(Warning, problem, advice).with_nodes(&[&failure.node]));
         }
         if let Some(built) = &built {
-            findings.extend(missing_parts(key, &built.missing, facts.state.edition()));
+            findings.extend(missing_parts(key, &built.missing));
         }
         if let Some(build) = build.filter(|_| built.is_none()) {
             let problem = format!(
@@ -52,7 +52,7 @@ pub(super) fn images(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-fn missing_parts(key: &ImageKey, missing: &[String], edition: Edition) -> Vec<Finding> {
+fn missing_parts(key: &ImageKey, missing: &[String]) -> Vec<Finding> {
     let of_kind = |kind| MissingTool::parse_all(missing).filter(move |tool| tool.kind == kind);
     let mut findings = Vec::new();
     for base in of_kind(MissingKind::Base) {
@@ -65,9 +65,7 @@ fn missing_parts(key: &ImageKey, missing: &[String], edition: Edition) -> Vec<Fi
     if !tools.is_empty() {
         let advice = "`troupe image` shows the causes, and `troupe image refresh` tries again now; to do without a \
                       tool, name it in image.may_lack";
-        // An older cluster may have no mirrors for the tools that are new in that edition.
-        let severity = if edition.has(NewDefault::DeploymentTools) { Warning } else { Notice };
-        findings.push(Finding::new(severity, format!("the image {key} lacks {}", tools.join(", ")), advice));
+        findings.push(Finding::new(Warning, format!("the image {key} lacks {}", tools.join(", ")), advice));
     }
     findings
 }

@@ -3,7 +3,6 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own assessment. The assessment
 //! therefore needs neither a leader nor free disk space.
 
-mod access_checks;
 pub(crate) mod assessment;
 mod backup_checks;
 mod clock_checks;
@@ -37,7 +36,7 @@ type Check = fn(&Facts) -> Vec<Finding>;
 const NOT_IN_A_DRILL: [&str; 6] = ["pools", "deliveries", "stuck", "statuses", "statements", "connections"];
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 37] = [
+const CHECKS: [(&str, Check); 36] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -57,7 +56,6 @@ const CHECKS: [(&str, Check); 37] = [
     ("ca", identity_checks::ca),
     ("identities", identity_checks::identities),
     ("settings", node_checks::settings),
-    ("access", access_checks::access),
     ("workers", worker_checks::workers),
     ("pools", pool_checks::pools),
     ("images", image_checks::images),

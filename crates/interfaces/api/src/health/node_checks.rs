@@ -274,13 +274,6 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
         return vec![finding.with_nodes(&nodes)];
     }
 
-    let behind = facts.state.nodes.iter().filter(|(_, node)| facts.state.older_release_of(node).is_some());
-    let behind = finding_for(&Vec::from_iter(behind.map(|(_, node)| node.name.as_str())), |nodes| {
-        let release = facts.state.release;
-        let problem =
-            format!("an earlier release runs on {nodes}, so jobs of edition {release} do not run there");
-        Finding::new(Notice, problem, "upgrade these workers, or their machine image")
-    });
     let (unregistered, awaited): (Vec<&str>, Vec<&str>) = facts
         .state
         .nodes_that_delay_upgrade()
@@ -298,5 +291,5 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             format!("an earlier release runs on {nodes}, so the cluster stays on release {release}");
         Finding::new(Notice, problem, "upgrade or remove these nodes")
     });
-    awaited.into_iter().chain(unregistered).chain(behind).collect()
+    awaited.into_iter().chain(unregistered).collect()
 }

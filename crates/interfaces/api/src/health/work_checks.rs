@@ -188,7 +188,7 @@ pub(super) fn connections(facts: &Facts) -> Vec<Finding> {
     failing.map(finding).collect()
 }
 
-/// Repositories registered before release 0.3 keep their broad access until an administrator restricts it.
+/// Names the repositories whose options give broad access.
 pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
     let notice = |is_open: fn(&Repo) -> bool, problem: &str, options: &str| {
         let open = facts.state.repos.iter().filter(|(_, repo)| is_open(repo));

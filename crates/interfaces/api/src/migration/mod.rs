@@ -4,5 +4,5 @@ pub(crate) mod comparison;
 pub(crate) mod copies;
 pub(crate) mod facts;
 pub(crate) mod left_behind;
-pub(crate) mod protections;
+mod protections;
 pub(crate) mod readiness;

@@ -1,6 +1,5 @@
 //! Names the protections of GitHub's Actions that a repository would lose by its move.
 
-use domain::Edition;
 use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::actions::{ActionsLimits, ActionsPolicy};
 use forge_api::{ForgeApi, ForgeRepo};
@@ -32,22 +31,12 @@ pub(super) async fn warnings(forge: ForgeApi<'_>, repo: &ForgeRepo) -> Result<Ve
     Ok(all)
 }
 
-/// Warns if the repository's edition starts runs that GitHub holds.
-pub(crate) fn about_edition(repo: &str, edition: Edition) -> Option<String> {
-    (edition < Edition::V0_6).then(|| {
-        format!(
-            "edition {edition} starts the runs of coding agents, and pull_request_target in a public repository, which GitHub \
-             does not; to hold them after the move: `troupe edition upgrade {repo}`"
-        )
-    })
-}
-
 fn about_limits(repo: &str, limits: &ActionsLimits) -> Vec<String> {
     let mut flags = Vec::new();
     if let Some(patterns) = &limits.allowed_actions {
         let owner = repo.split('/').next().unwrap_or_default();
         let all = Vec::from_iter([format!("{owner}/*")].into_iter().chain(patterns.iter().cloned()));
-        flags.push(format!("--actions '{}'", all.join(",").replace('\'', "")));
+        flags.push(format!("--actions {}", common::shell::quote(&all.join(","))));
     }
     flags.extend(limits.needs_pinned_actions.then(|| "--pinned".to_owned()));
 

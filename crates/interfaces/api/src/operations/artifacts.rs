@@ -32,7 +32,7 @@ use crate::response::set_header;
 use crate::services::Api;
 pub use api_model::operations::artifacts::{ListArtifacts, ListRunArtifacts, ReadArtifact, ReadArtifactZip};
 
-/// Large enough for release 0.1 clients, which expect 1,000 files and all step summaries in a single page.
+/// Large enough for 1,000 files and all step summaries in a single page.
 const FILES_PER_PAGE: usize = 2000;
 /// How long a request for an attempt waits for the file lists of its artifacts.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);

@@ -191,20 +191,8 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
         return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
     }
     call.commit(state_machine::DisableRepo { repo }.into()).await?;
-    let mut warnings = Vec::from_iter(remove_webhook(call, connection, repo, name).await);
-    let edition = call.queries().repo(repo).map(domain::Repo::edition);
-    // Release 0.3 has removed the repository here, and its programs must not believe that the secrets are gone.
-    if edition < Some(domain::Edition::V0_4) {
-        warnings.push(format!(
-            "{name} is not removed: it keeps its secrets and settings until an administrator runs `troupe repo remove {name}`"
-        ));
-    }
-    // Programs for release 0.4 find the name only in this field.
-    let is_of_0_4 = |edition: domain::Edition| {
-        edition >= domain::Edition::V0_4 && !edition.has(domain::NewDefault::DisabledIsNotRemoved)
-    };
-    let removed = if edition.is_some_and(is_of_0_4) { name } else { "" };
-    Ok(RepoDisabled { disabled: name.to_owned(), removed: removed.to_owned(), warnings })
+    let warnings = Vec::from_iter(remove_webhook(call, connection, repo, name).await);
+    Ok(RepoDisabled { disabled: name.to_owned(), removed: String::new(), warnings })
 }
 
 /// Returns a warning if the webhook is still there.

@@ -68,8 +68,7 @@ impl<'a, 'b> Migration<'a, 'b> {
             copies: Vec::new(),
             warnings: Vec::new(),
         };
-        if self.call.caller.permissions == cluster_state::Permissions::EVERYTHING && queries.can_map_labels()
-        {
+        if self.call.caller.permissions == cluster_state::Permissions::EVERYTHING {
             copier.plan_labels(&self.facts);
         }
         copier.plan(&self.facts);
@@ -161,10 +160,6 @@ impl<'a, 'b> Migration<'a, 'b> {
             issues_identity_tokens: queries.issuer_url(&self.call.api.issuer).is_ok(),
         };
         let secrets = readiness::missing_secrets(&to, &self.facts);
-        let edition =
-            id.and_then(|id| queries.repo(id)).map_or_else(|| queries.edition(), domain::Repo::edition);
-        let of_edition = crate::migration::protections::about_edition(&self.repo.full_name, edition);
-        self.facts.warnings.extend(of_edition.filter(|_| to.is_on_github));
         Ok(MigrationView {
             repo: self.repo.full_name.clone(),
             state: match id.filter(|id| queries.inactivity(*id).is_none()) {

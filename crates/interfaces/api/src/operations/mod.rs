@@ -13,7 +13,6 @@ pub mod deliveries;
 pub mod deployments;
 pub mod describe;
 pub mod dispatches;
-pub mod editions;
 pub mod environments;
 pub mod events;
 pub mod failures;
@@ -97,8 +96,6 @@ pub const ALL: &[&Endpoint] = &[
     schedules::PutSchedule::ENDPOINT,
     schedules::RunSchedule::ENDPOINT,
     schedules::RemoveSchedule::ENDPOINT,
-    editions::GetEditions::ENDPOINT,
-    editions::SwitchEdition::ENDPOINT,
     tokens::ListTokens::ENDPOINT,
     tokens::CreateToken::ENDPOINT,
     sessions::CreateSignInLink::ENDPOINT,

@@ -4,9 +4,7 @@
 use cluster_state::options::{
     self, DOCKER, LABELS, ROOTLESS_DOCKER, SHARES_ACTIONS, SHARES_ACTIONS_WITH, SUBMODULES,
 };
-use domain::{
-    CloneCredential, Edition, ForgeAccess, Repo, RepoId, RepoName, Sealed, StatusApi, is_same_source,
-};
+use domain::{CloneCredential, ForgeAccess, Repo, RepoId, RepoName, Sealed, StatusApi, is_same_source};
 use git::CloneUrl;
 use secrets::Purpose;
 
@@ -20,10 +18,9 @@ const MAX_TOKEN_BYTES: usize = 4096;
 const MAX_KEY_BYTES: usize = 16 * 1024;
 const POLL_SECONDS: std::ops::RangeInclusive<u32> = 5..=86_400;
 
-/// Combines the request with the existing registration, if there is one. `edition` is the cluster's.
+/// Combines the request with the existing registration, if there is one.
 pub(crate) fn put_command(
     api: &Api,
-    edition: Edition,
     name: &RepoName,
     input: PutRepo,
     before: Option<&Repo>,
@@ -50,21 +47,19 @@ pub(crate) fn put_command(
 
     let same_source =
         before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
-    let mut repo = Repo::new(name.clone(), url.redacted(), webhook_secret);
+    let mut repo = api.store.state_without_old_runs().new_repo(name.clone(), url.redacted(), webhook_secret);
     repo.access = ForgeAccess { clone, status };
     *repo.poll_seconds = poll_seconds;
-    *repo.recorded_edition = Some(before.map_or(edition, Repo::edition));
     if let Some(known) = same_source {
         repo.trust.clone_from(&known.trust);
     }
     repo.trust.forge_id = input.forge_id.or(repo.trust.forge_id);
     repo.trust.forge_owner_id = input.forge_owner_id.or(repo.trust.forge_owner_id);
 
-    options::write_defaults(&mut repo, edition);
     if let Some(before) = before {
         options::inherit(&mut repo, before, same_source.is_some());
     }
-    choose_options(&mut repo, input.options, edition, &url)?;
+    choose_options(&mut repo, input.options, &url)?;
 
     Ok(state_machine::PutRepo {
         renamed: input.renamed.into(),
@@ -74,12 +69,7 @@ pub(crate) fn put_command(
 }
 
 /// Stores the options of a request, and those that follow from them.
-fn choose_options(
-    repo: &mut Repo,
-    mut chosen: ChosenOptions,
-    edition: Edition,
-    url: &CloneUrl,
-) -> Result<(), Problem> {
+fn choose_options(repo: &mut Repo, mut chosen: ChosenOptions, url: &CloneUrl) -> Result<(), Problem> {
     if let Some(Some(submodules)) = chosen.get(&SUBMODULES) {
         let paths = submodules.iter().map(|text| submodule_path(text, url)).collect::<Result<_, _>>()?;
         chosen.set(&SUBMODULES, Some(paths));
@@ -96,11 +86,11 @@ fn choose_options(
     }
 
     if !was_sharing && SHARES_ACTIONS_WITH.get(repo).is_none() {
-        let users = SHARES_ACTIONS_WITH.row.default_in(edition).value(repo);
+        let users = SHARES_ACTIONS_WITH.row.default_value().value(repo);
         SHARES_ACTIONS_WITH.row.set(repo, &users);
     }
 
-    // Programs of release 0.3 turn all Docker off with `docker`.
+    // `docker: false` turns all Docker off, unless somebody has chosen a rootless engine.
     let has_default_engine = ROOTLESS_DOCKER.row.choice(repo).is_null() && ROOTLESS_DOCKER.get(repo) != "off";
     if has_default_engine && chosen.get(&DOCKER) == Some(false) {
         ROOTLESS_DOCKER.row.set(repo, &"off".into());

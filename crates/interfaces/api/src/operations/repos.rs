@@ -88,8 +88,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         input.webhook_secret = None;
     }
     let old_secrets = secret_names(call, &name);
-    let command =
-        registration::put_command(call.api, call.queries().edition(), &name, input, before.as_ref())?;
+    let command = registration::put_command(call.api, &name, input, before.as_ref())?;
     let is_polled = *command.poll_seconds > 0;
     match call.propose_and_apply(command.into()).await? {
         Reply::Repo { id, existed } => {

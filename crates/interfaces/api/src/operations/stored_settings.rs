@@ -23,7 +23,7 @@ endpoint!(ExportSettings => export_settings);
 async fn export_settings(call: &Call<'_, ExportSettings>) -> Result<SettingsExport, Problem> {
     let names_secrets = call.params().secret_names.is_true()?;
     call.api.store.linearizable().await.or_problem()?;
-    // A new cluster has no edition before the agreement.
+    // The agreement may migrate the settings.
     call.api.wait_for_supported_release().await?;
     let queries = call.queries();
 

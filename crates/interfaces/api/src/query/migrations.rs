@@ -54,10 +54,6 @@ impl Queries {
         cluster_state::suggest_mapping(label, self.state.offered_labels())
     }
 
-    pub(crate) fn can_map_labels(&self) -> bool {
-        self.state.release.has(domain::Capability::RunsOnTable)
-    }
-
     pub(crate) fn stored_policy(&self) -> &domain::Policy {
         self.state.policy()
     }

@@ -137,7 +137,7 @@ impl Queries {
         warnings
     }
 
-    /// Returns the nodes on which the edition's rule against private addresses would not hold.
+    /// Returns the nodes on which the default rule against private addresses would not hold.
     fn unguarded_nodes(&self, repo: &Repo) -> Vec<String> {
         let state = &*self.state;
         if state.outsider_list(repo).mode != StoredMode::Block

@@ -23,15 +23,6 @@ impl Queries {
         self.state.release
     }
 
-    /// Returns the edition that new repositories get.
-    pub fn edition(&self) -> domain::Edition {
-        self.state.edition()
-    }
-
-    pub(crate) fn has_kept_release(&self) -> bool {
-        self.state.kept_release().is_some()
-    }
-
     pub(crate) fn result_on_ref(
         &self,
         repo: domain::RepoId,
@@ -44,11 +35,6 @@ impl Queries {
             domain::RefResult::Failed => "failed",
             domain::RefResult::Invalid => "invalid",
         })
-    }
-
-    /// Only for callers who may see all repositories.
-    pub(crate) fn editions_view(&self) -> crate::dto::EditionsView {
-        crate::dto::EditionsView::from_state(&self.state)
     }
 
     /// Spells labels as the queue's policy does. Nodes match a label in any case, but its limits need that spelling.
@@ -202,10 +188,6 @@ impl Queries {
 
     pub fn repo_names(&self) -> impl Iterator<Item = (&RepoName, &RepoId)> {
         self.state.repo_names.iter().filter(|(_, id)| self.can_see(Subject::Repo(**id)))
-    }
-
-    pub(crate) fn repos_without(&self, default: domain::NewDefault) -> impl Iterator<Item = RepoId> {
-        self.repo_names().map(|(_, id)| *id).filter(move |id| !self.state.repo_has(*id, default))
     }
 
     /// Returns whether a name, or a prefix followed by `*`, matches a repository.

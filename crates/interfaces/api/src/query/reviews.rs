@@ -11,17 +11,11 @@ impl Queries {
                 "preventing self-review has no effect until the environment requires approval".to_owned(),
             );
         } else if *environment.prevent_self_review {
-            let is_strict =
-                self.repo(repo).is_some_and(|repo| repo.edition().has(domain::NewDefault::KnownReviewers));
-            let effect = if is_strict {
-                "they cannot approve its jobs for a push"
-            } else {
-                "they can approve their own pushes"
-            };
             warnings.extend(self.state.connections_with_other_names(repo).map(|connection| {
                 format!(
-                    "the people of {connection} cannot be told from those who push, so {effect}; if they have the same names \
-                     in the forge, an administrator can say so with `troupe connection add {connection} --forge-names true`"
+                    "the people of {connection} cannot be told from those who push, so they cannot approve its jobs for a \
+                     push; if they have the same names in the forge, an administrator can say so with `troupe connection \
+                     add {connection} --forge-names true`"
                 )
             }));
         }

@@ -15,8 +15,8 @@ impl Queries {
     /// Returns all settings, for administrators only. Cost: O(settings).
     pub fn stored_settings(&self) -> Result<Entries, Problem> {
         self.require(Right::Admin, Subject::Cluster)?;
-        // These two have values before anybody stores them.
-        let defaults = [StoredSetting::Edition(self.edition()), StoredSetting::QueuePolicy(Arc::default())];
+        // The queue's policy has values before anybody stores them.
+        let defaults = [StoredSetting::QueuePolicy(Arc::default())];
         let stored = setting_changes(&ClusterState::default(), &self.state);
         let all = defaults.into_iter().chain(stored.into_iter().filter_map(|change| change.new));
         Ok(all.flat_map(|setting| entries_of(&setting)).collect())

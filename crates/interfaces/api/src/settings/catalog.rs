@@ -17,7 +17,6 @@ macro_rules! kinds {
 }
 
 kinds! {
-    CLUSTER: "cluster", Edition, "edition of new repositories", [("", &[EDITION])];
     CONNECTION: "connections.*", Connection, "connection", [("", CONNECTION_FIELDS)];
     ROLE: "roles.*.*", Role, "role", [("", GRANT)];
     POOL: "pools.*", Pool, "pool", [("", POOL_SIZE), ("Each machine", POOL_MACHINE), ("Trust and timing", POOL_RULES)];
@@ -52,12 +51,9 @@ const COUNT: Shape = Number(u32::MAX as u64);
 const REFS: &str = "Branches or full refs, such as main or refs/tags/v*. Empty allows all.";
 const PATTERNS: &str = "Names such as acme/web, or prefixes such as acme/*.";
 
-const EDITION: Field =
-    Field::new("edition", Text, "Edition", "The release whose defaults apply, such as 0.5.");
-
 /// The audit log lists fields in this order, in which release 0.5 has put the labels here.
 const RUNS: &[Field] =
-    &[Field::new("enabled", Flag, "Enabled", "The repository starts runs."), LABELS.row.field, EDITION];
+    &[Field::new("enabled", Flag, "Enabled", "The repository starts runs."), LABELS.row.field];
 
 /// A repository that was enabled through a connection gets these from there.
 pub const REGISTRATION: &[Field] = &[
@@ -251,7 +247,7 @@ const PRIVATE_HOSTS: &[Field] = &[
         "mode",
         Choice(&["inherit", "block", "warn", "off"]),
         "Mode",
-        "What happens when forks and outside events connect to other private addresses. Edition 0.5 blocks them.",
+        "What happens when forks and outside events connect to other private addresses. By default, they are blocked.",
     ),
     Field::new("hosts", List, "Hosts", "They may reach these, such as nexus.acme.internal:443."),
 ];

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::document::{Content, parse};
 use super::key::dotted;
-use super::{Entries, Key, Topic, Values};
+use super::{Entries, Key, Topic, Values, migration};
 use crate::dto::stored_settings::WantedSettings;
 use crate::problem::Problem;
 use crate::query::Queries;
@@ -20,17 +20,22 @@ pub(super) struct Plan {
     pub(super) removals: BTreeSet<Key>,
     /// What only `prune` would remove.
     pub(super) unlisted: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Plan {
     pub(super) fn new(wanted: &WantedSettings, queries: &Queries, stored: &Entries) -> Result<Self, Problem> {
+        let mut settings = wanted.settings.clone();
+        let warnings = migration::migrate_file(&mut settings, stored, wanted.prune)?;
+
         let mut plan = Self {
-            listed: spell_as_stored(parse(&wanted.settings, Content::Settings)?, queries, stored)?,
+            listed: spell_as_stored(parse(&settings, Content::Settings)?, queries, stored)?,
             secrets: spell_as_stored(parse(&wanted.secrets, Content::Secrets)?, queries, stored)?,
             replaces_secrets: wanted.replace_secrets,
             prunes: wanted.prune,
             removals: BTreeSet::new(),
             unlisted: Vec::new(),
+            warnings,
         };
         if plan.prunes && plan.listed.is_empty() {
             return Err(Problem::invalid("prune", "cannot remove everything; list at least one setting"));

@@ -9,7 +9,7 @@ use domain::{
 };
 use serde_json::{Value, json};
 
-use super::{Entries, Key, Kind, Shape, Topic, Values, catalog};
+use super::{Entries, Key, Kind, Shape, Topic, Values, catalog, migration};
 use crate::dto::network_lists::NetworkListView;
 use crate::dto::stored_settings::{FieldChange, SettingAction, SettingChangeView};
 use crate::dto::{ConnectionKindName, PoolSettingsView, QueuePolicy, SecretLimitsView, WorkflowPolicyView};
@@ -18,9 +18,7 @@ use crate::dto::{ConnectionKindName, PoolSettingsView, QueuePolicy, SecretLimits
 pub(crate) fn entries_of(setting: &StoredSetting) -> Entries {
     let (key, view) = match setting {
         StoredSetting::QueuePolicy(policy) => return queue_entries(policy),
-        StoredSetting::Edition(edition) => {
-            (Key::new(&catalog::CLUSTER, &[]), json!({ "edition": edition.as_str() }))
-        }
+        StoredSetting::OldDefaults(_) => return Entries::new(),
         StoredSetting::Connection { name, settings } => {
             (Key::new(&catalog::CONNECTION, &[name]), connection_view(settings))
         }
@@ -133,7 +131,6 @@ fn repo_view(settings: &RepoSettings) -> Value {
         Some(Shadow { has_secrets: true }) => "with_secrets",
     };
     let mut view = json!({
-        "edition": repo.edition().as_str(),
         "connection": settings.connection,
         "enabled": settings.is_enabled,
         "public": settings.is_public,
@@ -180,13 +177,16 @@ fn rule_view(rule: &NotificationRule) -> Value {
 }
 
 /// Describes the changes of an audit record, in which the values of variables are blank.
-pub(crate) fn describe_audited_changes(changes: &[SettingChange]) -> Vec<SettingChangeView> {
+pub fn describe_audited_changes(changes: &[SettingChange]) -> Vec<SettingChangeView> {
     let describe = |change: &SettingChange| {
         let (action, setting) = match (&change.old, &change.new) {
             (None, new) => (SettingAction::Added, new),
             (old, None) => (SettingAction::Removed, old),
             (_, new) => (SettingAction::Changed, new),
         };
+        if let Some(view) = migration::describe_switch(change) {
+            return vec![view];
+        }
         let Some(variable @ StoredSetting::Variable { .. }) = setting else {
             return describe_changes(std::slice::from_ref(change));
         };

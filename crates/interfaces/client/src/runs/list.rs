@@ -2,8 +2,6 @@
 
 use std::io::IsTerminal as _;
 
-use domain::{Edition, NewDefault};
-
 use super::latest_attempts;
 use crate::api_client::Reply;
 use crate::gh::{self, fields};
@@ -11,8 +9,6 @@ use crate::pagination::{self, Limit, ListFormat};
 use crate::run_view::{branch, label, status, title};
 use crate::{Client, Failure, checkout_repo, hints, output, table, times, workflows};
 use api_model::dto::RunView;
-use api_model::operations::editions::GetEditions;
-use api_model::operations::repos::GetRepo;
 use api_model::operations::run_list::ListRuns;
 use api_model::page::Page;
 
@@ -141,9 +137,6 @@ impl ListArgs {
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
     let request = args.to_request(client, json).await?;
-    if request.search.is_some() {
-        note_narrow_search(client, request.repo.clone()).await;
-    }
     let list = if args.wants_latest_attempts() {
         // One more run shows whether the list is cut.
         let mut items =
@@ -185,22 +178,6 @@ fn note_open_runs<'a>(state: &str, runs: impl Iterator<Item = &'a RunView>) {
     let names = Vec::from_iter(runs.map(label));
     if !names.is_empty() {
         output::notice(&format!("open, but {state}: {}", names.join(", ")));
-    }
-}
-
-/// Says nothing if the edition cannot be read, because the list does not depend on that.
-async fn note_narrow_search(client: &Client, repo: Option<String>) {
-    let name = match repo {
-        Some(repo) => client.get(&GetRepo { repo }).await.map(|repo| repo.edition),
-        None => client.get(&GetEditions {}).await.map(|editions| editions.cluster),
-    };
-    if let Ok(name) = name
-        && name.parse::<Edition>().is_ok_and(|edition| !edition.has(NewDefault::WideSearch))
-    {
-        output::notice(&format!(
-            "in edition {name}, a plain word finds only titles, workflows, branches and commits; \
-             write job:, test:, error: or actor: before it for the others"
-        ));
     }
 }
 

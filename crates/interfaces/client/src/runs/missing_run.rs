@@ -1,6 +1,6 @@
 //! Finds out why the commit that is checked out has no run, from its repository's deliveries and contacts.
 //!
-//! Errors are ignored throughout: an older node lacks these answers, and the wait for the run must go on.
+//! Errors are ignored throughout, because the wait for the run must go on.
 
 use std::collections::BTreeSet;
 
@@ -84,8 +84,7 @@ fn delivery_finding(
     let is_stuck = |one: &&DeliveryView| one.runs.is_empty() && !one.reason.is_empty();
     let mut pushes =
         newest_first.iter().filter(|one| one.event == "push" && Some(one.git_ref.as_str()) == branch);
-    // An older node does not name the commit.
-    let last_push = pushes.find(|one| one.commit.is_empty() || one.commit.starts_with(commit));
+    let last_push = pushes.find(|one| one.commit.starts_with(commit));
     let delivery =
         last_push.filter(is_stuck).or_else(|| newest_first.iter().filter(is_stuck).find(|one| waits(one)))?;
     let arrived = times::relative(Some(delivery.accepted_at));

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::old_node::derive_verdict;
 use crate::{Client, Failure, output, resolve, run_view, table};
 use api_model::dto::{RunView, VerdictGapView, VerdictView, WorkflowResultView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::verdicts::GetVerdict;
-use api_model::{Code, page};
+use api_model::page;
 
 /// What the cluster knows of a commit at one moment.
 #[derive(Default)]
@@ -35,12 +34,7 @@ impl CommitReport {
         repos.extend(runs.iter().filter_map(|run| run.repo.clone()));
         let mut verdicts = Vec::new();
         for repo in repos {
-            match client.get(&GetVerdict { repo: repo.clone(), commit: commit.to_owned() }).await {
-                Err(failure) if failure.has_code(Code::NoRoute) => {
-                    verdicts.push(derive_verdict(client, repo, commit, &runs).await?);
-                }
-                verdict => verdicts.push(verdict?),
-            }
+            verdicts.push(client.get(&GetVerdict { repo, commit: commit.to_owned() }).await?);
         }
         Ok(Self { commit: commit.to_owned(), verdicts, runs })
     }

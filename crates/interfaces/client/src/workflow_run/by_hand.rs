@@ -7,7 +7,7 @@ use crate::dispatches::{self, DispatchArgs};
 use crate::{Failure, input};
 
 /// The options that only a run of the working tree has.
-const OF_WORKING_TREE: [&str; 12] = [
+const OF_WORKING_TREE: [&str; 11] = [
     "cluster",
     "event",
     "input",
@@ -19,7 +19,6 @@ const OF_WORKING_TREE: [&str; 12] = [
     "docker",
     "artifacts",
     "config",
-    "edition",
 ];
 
 #[derive(Debug, clap::Args)]

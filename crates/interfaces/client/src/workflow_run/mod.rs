@@ -15,7 +15,7 @@ pub mod working_tree;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use domain::{Edition, EventKind, RepoName};
+use domain::{EventKind, RepoName};
 use serde_json::json;
 use workflow::model::Workflow;
 
@@ -32,7 +32,7 @@ pub struct Args {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Run it on the cluster as a trial, which reads the repository's caches, saves none and sends no status.
-    #[arg(long, conflicts_with_all = ["event", "secret", "secret_file", "var", "label", "docker", "config", "edition"])]
+    #[arg(long, conflicts_with_all = ["event", "secret", "secret_file", "var", "label", "docker", "config"])]
     pub cluster: bool,
     /// Give the trial the secrets that any branch gets; only a maintainer may.
     #[arg(long, requires = "cluster")]
@@ -75,10 +75,6 @@ pub struct Args {
     /// environment variables apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Use the defaults of this edition, such as 0.4 [default: that of the checkout's repository if you are signed
-    /// in to its cluster, or else cluster.edition, or else the newest].
-    #[arg(long)]
-    pub edition: Option<Edition>,
     #[command(flatten)]
     dispatch: by_hand::DispatchOptions,
 }
@@ -110,7 +106,7 @@ pub async fn run<H: Host>(
     if has_trigger(workflow::read(&bytes).0.as_ref(), EventKind::WorkflowDispatch) {
         output::notice("running on this machine; `troupe dispatch` starts the pushed workflow, as gh does");
     }
-    H::run_workflow(client, args, &bytes, json).await
+    H::run_workflow(args, &bytes, json).await
 }
 
 fn has_trigger(model: Option<&Workflow>, kind: EventKind) -> bool {

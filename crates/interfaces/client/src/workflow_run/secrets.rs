@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{Failure, env_file, input, output};
+use crate::{Failure, env_file, input};
 
 /// A parsed `--secret` option. If it has no value, the environment variable of the same name is used.
 #[derive(Clone, PartialEq, Eq)]
@@ -37,11 +37,6 @@ pub fn collect(options: &[SecretOption], file: Option<&Path>) -> Result<Vec<(Str
     if let Some(path) = file {
         let text = input::read_text(path)?;
         all = env_file::parse(&text).map_err(|error| input::invalid_file(path, error))?;
-        for name in env_file::names_with_escapes(&text, &all) {
-            output::notice(&format!(
-                "replaced the escapes in the secret {name}; use single quotes to keep its backslashes"
-            ));
-        }
     }
     for SecretOption { name, value } in options {
         let value = value.clone().or_else(|| std::env::var(name).ok());

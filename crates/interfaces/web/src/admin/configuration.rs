@@ -25,7 +25,6 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     Ok(CONFIGURATION.page(html! {
         (checklist::render(visit, false))
         (stored::card("Notifications", "No rule covers the whole cluster.", Topic::NotificationRule, &all))
-        (stored::card("Edition", "", Topic::Edition, &all))
         div #mail { (card("Mail", mail)) }
         (file_card(visit, "Retention, storage and limits", ""))
         p.muted { "To keep all stored settings in git, run " code { "troupe settings export" } "." }

@@ -97,7 +97,7 @@ impl Selection {
         let back = match kind.topic {
             Topic::Pool => machines::PATH,
             Topic::Queue | Topic::WorkflowPolicy | Topic::NetworkList => POLICIES.path,
-            Topic::Edition | Topic::NotificationRule => CONFIGURATION.path,
+            Topic::NotificationRule => CONFIGURATION.path,
             Topic::Repo => "/repos",
             _ => return Err(no_page()),
         };
@@ -121,7 +121,7 @@ impl Selection {
             Topic::NotificationRule => json!({ "on": ["failure", "recovery"] }),
             _ => json!({}),
         };
-        // The edition chooses the other options of a new repository.
+        // A new repository gets the defaults of its other options.
         SettingForm::new(self.kind, defaults.as_object().cloned().unwrap_or_default(), |_, field| {
             self.kind.topic != Topic::Repo || catalog::REGISTRATION.iter().any(|one| one.name == field.name)
         })

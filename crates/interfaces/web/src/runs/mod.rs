@@ -36,7 +36,7 @@ const MAX_CHOICES: usize = 100;
 
 /// Returns the ids that `GET /v1/runs` would list, and the cursor of the next page.
 pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, Option<String>), Problem> {
-    let (found, next) = find_page(&visit.api, &visit.caller, &query, None).await?;
+    let (found, next) = find_page(&visit.api, &visit.caller, &query).await?;
     Ok((found.ids, next))
 }
 
@@ -62,7 +62,7 @@ fn read_query(visit: &Visit) -> Result<ListRuns, Problem> {
 
 pub(super) async fn page(visit: &Visit) -> Answer {
     let head = head(visit).await;
-    let found = async { find_page(&visit.api, &visit.caller, &read_query(visit)?, None).await };
+    let found = async { find_page(&visit.api, &visit.caller, &read_query(visit)?).await };
     let (found, next) = match found.await {
         // The form stays, so that a typing error can be mended.
         Err(problem) if problem.code == Code::Invalid && !visit.caller.is_anonymous() => {

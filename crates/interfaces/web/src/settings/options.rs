@@ -41,7 +41,7 @@ fn setting_form(visit: &Visit, repo: &Repository, group: &str) -> Result<Setting
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let mut values = stored(visit, repo);
-    // Show what applies, also if the edition has chosen it.
+    // Show what applies, also if nobody has chosen it.
     values.extend(repo.view.options.0.clone().into_iter().filter(|(_, value)| !value.is_null()));
     let protected = ["the default branch".to_owned()].into_iter().chain(repo.view.other_protected_refs());
     values.insert(PROTECTED_REFS.row.key().to_owned(), protected.collect());

@@ -103,7 +103,7 @@ fn secret_change(settings: &Settings, name: &str, form: &Form) -> Result<Option<
     Ok((value.is_some() || limits.is_some()).then_some(dto::PutSecret { value, limits }))
 }
 
-/// Sends refs, wait and reviewers only if they were edited, because a cluster with older nodes refuses them.
+/// Sends refs, wait and reviewers only if they were edited.
 fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnvironment, Problem> {
     let stored = settings.environment.as_ref();
     let wait_seconds = match form.get("wait").trim() {

@@ -46,20 +46,15 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
         id: params.id.text(),
         search: params.search.text(),
     };
-    let queries = call.queries();
-    let repo = params.repo.parse::<RepoName>()?.and_then(|name| queries.find_repo(&name));
-    let edition = repo.map_or_else(|| queries.edition(), |(_, repo)| repo.edition());
-    let (found, next) = find_page(call.api, call.caller, &query, Some(edition)).await?;
+    let (found, next) = find_page(call.api, call.caller, &query).await?;
     Ok(Page { items: found.iter().map(|(id, run)| found.queries.brief_run_view(id, run)).collect(), next })
 }
 
 /// Returns one page of runs, and the cursor of the next. Pages call it directly, so that they unpack old runs only once.
-/// They give no `edition`, because no program depends on what their search finds.
 pub async fn find_page(
     api: &Api,
     caller: &Caller,
     query: &ListRuns,
-    edition: Option<domain::Edition>,
 ) -> Result<(RunList, Option<String>), Problem> {
     let queries = api.queries(Some(caller));
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
@@ -70,7 +65,7 @@ pub async fn find_page(
     let filter = read_filter(&queries, query)?;
     let mut conditions = Vec::from_iter(query.github_run_number.map(Condition::GitHubRunNumber));
     let text = trimmed(query.search.as_deref());
-    let mut term = search_text::parse_for_edition(&queries, text, now(), edition)?;
+    conditions.extend(search_text::parse(&queries, text, now())?.map(Condition::Text));
     // A list of only the public runs would puzzle somebody who has forgotten their token.
     if caller.is_anonymous() && repo.flatten().is_none() {
         return Err(crate::auth::no_token("listRuns"));
@@ -84,15 +79,6 @@ pub async fn find_page(
     let Some(ids) = ids_beginning_with(&id).filter(|_| repo != Some(None)) else {
         return Ok((RunList { ids: Vec::new(), queries: queries.open_work() }, None));
     };
-    // `test:e2e` may be a workflow's name. A program that has found runs by it must find no others now.
-    if text.contains(':') && edition.is_some_and(|edition| !edition.has(domain::NewDefault::WideSearch)) {
-        let literal = search_text::literal(text);
-        let any = RunSearch::newest(repo.flatten(), 1).with(Condition::Text(literal.clone()));
-        if !queries.runs(api).search(any).await?.ids.is_empty() {
-            term = Some(literal);
-        }
-    }
-    conditions.extend(term.map(Condition::Text));
     let last = cursor.map_or(*ids.end(), |cursor| RunId(cursor.0.saturating_sub(1)).min(*ids.end()));
     // Collect one run beyond the limit to find out whether there is a next page.
     let search = RunSearch {
@@ -121,8 +107,6 @@ fn trimmed(text: Option<&str>) -> &str {
 }
 
 fn read_filter(queries: &Queries, query: &ListRuns) -> Result<RunFilter, Problem> {
-    let branch = trimmed(query.branch.as_deref()).to_owned();
-    let older_repos = queries.repos_without(domain::NewDefault::PullRequestBranches);
     let created = match trimmed(query.created.as_deref()) {
         "" => None,
         text => Some(dates::parse(&text.to_lowercase(), now()).ok_or_else(|| {
@@ -138,8 +122,7 @@ fn read_filter(queries: &Queries, query: &ListRuns) -> Result<RunFilter, Problem
         number: query.number,
         pull_request: query.pull_request,
         created,
-        repos_by_ref_only: if branch.is_empty() { Vec::new() } else { older_repos.collect() },
-        branch,
+        branch: trimmed(query.branch.as_deref()).to_owned(),
         commit: prefix_param(
             "commit",
             query.commit.as_deref(),

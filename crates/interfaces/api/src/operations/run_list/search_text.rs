@@ -2,7 +2,7 @@
 //!
 //! Nobody says whether `404` is a pull request or a part of an error, so a word matches in each of its meanings.
 
-use domain::{Edition, NewDefault, RunKey, Timestamp};
+use domain::{RunKey, Timestamp};
 use history::{RunFilter, Term};
 
 use super::{dates, ids_beginning_with, matching_senders};
@@ -21,16 +21,6 @@ const PULL_REQUEST_FOLDERS: [&str; 4] = ["pull", "pulls", "merge_requests", "pul
 
 /// Returns None if the text has no word.
 pub(crate) fn parse(queries: &Queries, text: &str, now: Timestamp) -> Result<Option<Term>, Problem> {
-    parse_for_edition(queries, text, now, None)
-}
-
-/// A program of an older `edition` must find the runs that it has always found. So there, only `NAME:VALUE` is new.
-pub(super) fn parse_for_edition(
-    queries: &Queries,
-    text: &str,
-    now: Timestamp,
-    edition: Option<Edition>,
-) -> Result<Option<Term>, Problem> {
     let words = Vec::from_iter(text.split_whitespace().map(str::to_lowercase));
     if words.len() > MAX_WORDS {
         return Err(Problem::invalid(
@@ -43,21 +33,12 @@ pub(super) fn parse_for_edition(
     }
     let reader = Reader { queries, text, now };
     let phrases = join_phrases(&words);
-    let is_wide = edition.is_none_or(|edition| edition.has(NewDefault::WideSearch));
-    let meanings = phrases.iter().enumerate().map(|(at, phrase)| {
-        if is_wide {
-            return Term::Any(reader.meanings(&phrases, at));
-        }
-        let named = phrase.split_once(':').and_then(|(name, value)| {
-            reader.qualified(name, trim_punctuation(value)).or_else(|| labelled_number(phrase))
-        });
-        named.unwrap_or_else(|| literal_word(phrase))
-    });
+    let meanings = (0..phrases.len()).map(|at| Term::Any(reader.meanings(&phrases, at)));
     Ok(Some(Term::Any(vec![Term::All(meanings.collect()), literal(text)])))
 }
 
 /// Programs rely on finding any words, as they are, in titles and commits.
-pub(super) fn literal(text: &str) -> Term {
+fn literal(text: &str) -> Term {
     Term::All(text.to_lowercase().split_whitespace().map(literal_word).collect())
 }
 

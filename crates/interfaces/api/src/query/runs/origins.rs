@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{AttemptId, EventKind, JobId, NewDefault, Outcome, RepoId, Run};
+use domain::{AttemptId, EventKind, JobId, Outcome, RepoId, Run};
 use history::{Condition, Limit, RunFilter, RunQuery, RunSearch};
 use storage::artifacts::catalog::ListedArtifact;
 
@@ -24,7 +24,7 @@ pub(crate) struct WantedArtifact {
 
 impl Runs<'_> {
     /// Finds an artifact in the newest successful run that has it, and returns it with a snapshot that has this run.
-    /// With [`NewDefault::StrictNewestArtifact`], skips the commits whose push has failed.
+    /// Skips the commits whose push has failed.
     pub(crate) async fn newest_artifact(
         &self,
         wanted: WantedArtifact,
@@ -47,14 +47,13 @@ impl Runs<'_> {
         let holders = RunSearch { limit: Limit::Runs(MAX_OLD_HOLDERS), ..last_run.clone() };
         let holders = holders.with(Condition::ArtifactNamed(wanted.name.clone()));
         let mut searches: Vec<RunQuery> = vec![last_run.into(), holders.into()];
-        let is_strict = self.known.state.repo_has(wanted.repo, NewDefault::StrictNewestArtifact);
         let mut loaded_commits = BTreeSet::new();
         // The verdict of an old commit needs its other runs. Each round ends the search, or loads one more holder's commit.
         loop {
             let queries = self.load(searches.clone()).await?;
             let artifact = find(&queries).await??;
             let id = artifact.attempt.job.run;
-            let old = queries.run(id).filter(|_| is_strict && !self.known.state.runs.contains(&id));
+            let old = queries.run(id).filter(|_| !self.known.state.runs.contains(&id));
             let Some(run) = old.filter(|run| loaded_commits.insert(run.event.commit.clone())) else {
                 return Ok((queries, artifact));
             };
@@ -101,7 +100,6 @@ impl RunQueries {
         let mut runs = Vec::from_iter(self.loaded_runs(Some(*repo)).filter(|(_, run)| counts(run)));
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
-        let is_strict = self.state.repo_has(*repo, NewDefault::StrictNewestArtifact);
         let mut first_doubt = None;
         let mut red_commits = BTreeSet::new();
         for (id, run) in &runs {
@@ -109,9 +107,9 @@ impl RunQueries {
                 let commit = (&run.path, &run.event.commit);
                 if let Some(doubt) = provenance::describe::doubt(&self.state, artifact.attempt) {
                     first_doubt.get_or_insert(doubt);
-                } else if is_strict && (red_commits.contains(&commit) || self.state.has_failed_push(run)) {
+                } else if red_commits.contains(&commit) || self.state.has_failed_push(run) {
                     red_commits.insert(commit);
-                } else if is_strict && self.state.is_deleted_in_later_run(run, name) {
+                } else if self.state.is_deleted_in_later_run(run, name) {
                     // A deletion must not downgrade whoever installs the newest artifact.
                     let why = format!(
                         "the newest artifact was deleted, and run #{} has only an older one; run the workflow again",

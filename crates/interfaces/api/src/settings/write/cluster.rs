@@ -1,9 +1,8 @@
-//! Stores editions, pools, and the policies for the queue and for workflows.
+//! Stores pools, and the policies for the queue and for workflows.
 
 use std::sync::Arc;
 
-use domain::{Edition, RepoId};
-use state_machine::{PutPolicy, PutWorkflowPolicy, SwitchEdition};
+use state_machine::{PutPolicy, PutWorkflowPolicy};
 
 use super::{Writer, text, to_request};
 use crate::dto::{QueuePolicy, WorkflowLimits};
@@ -13,30 +12,6 @@ use crate::query::Queries;
 use crate::settings::{Key, Topic, Values, catalog, to_document};
 
 impl Writer<'_> {
-    /// Switches one repository, or the cluster without its repositories.
-    pub(super) async fn switch_edition(
-        &mut self,
-        values: &Values,
-        repo: Option<RepoId>,
-    ) -> Result<(), Problem> {
-        let to: Edition = text(values, "edition")
-            .unwrap_or_default()
-            .parse()
-            .map_err(|error| Problem::invalid("edition", error))?;
-        if repo.and_then(|id| self.queries.repo(id)).is_some_and(|repo| repo.edition() == to) {
-            return Ok(());
-        }
-        if to < Edition::V0_3 {
-            let why = "nothing goes back to 0.2, because that would lift protections; name a later edition, or found the \
-                       cluster with `troupe init --edition 0.2`";
-            return Err(Problem::invalid("edition", why));
-        }
-        self.commit(
-            SwitchEdition { to, includes_cluster: repo.is_none(), repos: Vec::from_iter(repo) }.into(),
-        )
-        .await
-    }
-
     pub(super) async fn put_pool(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
         if let Some(provider) = text(&values, "provider")
             && let Err(why) = self.call.api.providers.check(provider).await

@@ -10,7 +10,7 @@ mod scoped_values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{Edition, LogIndex, Reply, RepoId, RepoName};
+use domain::{LogIndex, Reply, RepoId, RepoName};
 use forge_sync::Server;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -53,7 +53,11 @@ impl<'a> Writer<'a> {
         queries: Queries,
         stored: Entries,
     ) -> Self {
-        let report = SettingsReport { unlisted: plan.unlisted.clone(), ..SettingsReport::default() };
+        let report = SettingsReport {
+            unlisted: plan.unlisted.clone(),
+            warnings: plan.warnings.clone(),
+            ..SettingsReport::default()
+        };
         let last_index = call.api.store.applied_index();
         Self { call, plan, destination, queries, stored, last_index, servers: BTreeMap::new(), report }
     }
@@ -90,23 +94,12 @@ impl<'a> Writer<'a> {
 
     /// Keeps a repository's settings together. One that exists changes last, so that it has its rules before it starts runs.
     fn keys_in_order(&self) -> Vec<&'a Key> {
-        // A repository gets edition 0.2 only from its cluster, so it must be added before the cluster switches.
-        let is_old = |(key, values): &(&Key, &Values)| {
-            key.kind().topic == Topic::Repo
-                && text(values, "edition") == Some(Edition::V0_2.as_str())
-                && !self.stored.contains_key(key)
-        };
-        let old_repos =
-            BTreeSet::from_iter(self.plan.listed.iter().filter(is_old).map(|(key, _)| key.name()));
-
         let mut keys = Vec::from_iter(self.plan.listed.keys());
         keys.sort_by_cached_key(|&key| {
             let topic = key.kind().topic;
             let repo = key.name_in("repos");
-            let is_among_repos = repo.is_some() || topic == Topic::Edition && !old_repos.is_empty();
             (
-                if is_among_repos { Topic::Repo } else { topic },
-                !repo.is_some_and(|repo| old_repos.contains(repo)),
+                if repo.is_some() { Topic::Repo } else { topic },
                 repo,
                 topic == Topic::Repo && self.stored.contains_key(key),
             )
@@ -123,7 +116,6 @@ impl<'a> Writer<'a> {
         }
         match key.kind().topic {
             Topic::Queue => Ok(()),
-            Topic::Edition => self.switch_edition(&values, None).await,
             Topic::WorkflowPolicy => self.put_workflow_policy(key, values).await,
             Topic::NetworkList => self.put_network_list(key, values).await,
             Topic::Pool => self.put_pool(key, values).await,

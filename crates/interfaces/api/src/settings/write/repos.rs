@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clock::now;
 use cluster_state::ForgeFacts;
-use cluster_state::options::{self, ROOTLESS_DOCKER};
+use cluster_state::options::ROOTLESS_DOCKER;
 use domain::{ForgeAccess, RepoId, Right, Sealed, Shadow, is_same_source};
 use git::CloneUrl;
 use serde_json::Value;
@@ -14,12 +14,11 @@ use super::{Destination, NO_SECRET, Writer, repo_name, text, to_request};
 use crate::dto::{PutRepo, PutStatuses};
 use crate::operations::{forge_repos, registration};
 use crate::problem::{Code, OrProblem as _, Problem};
-use crate::settings::{Editor, Key, Shape, Values, catalog};
+use crate::settings::{Editor, Key, Values, catalog};
 
 impl Writer<'_> {
     pub(super) async fn put_repo(&mut self, key: &Key) -> Result<(), Problem> {
         let values = self.wanted(key);
-        let is_new = !self.stored.contains_key(key);
         match text(&values, "connection") {
             Some(connection) if self.is_skipped(&Key::new(&catalog::CONNECTION, &[connection])) => {
                 self.report_missing(key, "connection", &format!("the connection {connection} is missing"));
@@ -32,40 +31,15 @@ impl Writer<'_> {
             return Ok(());
         }
         let repo = self.repo_id(key)?;
-        // An edition sets options, so the listed ones follow it.
-        self.switch_edition(&self.wanted(key), Some(repo)).await?;
-        let mut request = self.options(key)?;
-        if is_new {
-            self.add_defaults_of_edition(key, repo, &mut request)?;
-        }
-        self.put_registration(key, request).await?;
+        self.put_registration(key, self.options(key)?).await?;
         self.put_switches(key, repo).await
-    }
-
-    /// A new repository is registered with the cluster's defaults, and a switch to an older edition keeps those.
-    fn add_defaults_of_edition(&self, key: &Key, repo: RepoId, request: &mut PutRepo) -> Result<(), Problem> {
-        let Some(record) = self.queries.repo(repo) else { return Ok(()) };
-        let is_listed =
-            |name: &str| self.plan.listed.get(key).is_some_and(|values| values.contains_key(name));
-
-        let mut values = Values::from_iter(
-            request.options.values().map(|(row, value)| (row.key().to_owned(), value.clone())),
-        );
-        for row in options::all().filter(|row| row.field.shape == Shape::Flag && !is_listed(row.key())) {
-            let of_edition = row.default_in(record.edition()).value(record);
-            if of_edition != row.default_in(self.queries.edition()).value(record) {
-                values.insert(row.key().to_owned(), of_edition);
-            }
-        }
-        request.options = to_request(values)?;
-        Ok(())
     }
 
     /// Returns a request with the wanted options, which keeps the stored URL and credentials.
     fn options(&self, key: &Key) -> Result<PutRepo, Problem> {
         let mut values = self.wanted(key);
         values.retain(|name, _| key.kind().field(name).is_some_and(|field| field.editor != Editor::Nobody));
-        for name in ["edition", "enabled", "cloned_with", "status_forge", "status_api_url"] {
+        for name in ["enabled", "cloned_with", "status_forge", "status_api_url"] {
             values.remove(name);
         }
         if let Some((_, repo)) = self.queries.find_repo(&repo_name(key)?) {
@@ -76,10 +50,10 @@ impl Writer<'_> {
 
     async fn put_registration(&mut self, key: &Key, input: PutRepo) -> Result<(), Problem> {
         let name = repo_name(key)?;
-        // Here, an unset choice follows the edition. In a request, it keeps the stored one.
+        // Here, an unset choice means the default. In a request, it keeps the stored one.
         let is_chosen = input.options.get(&ROOTLESS_DOCKER).is_some();
         let before = self.queries.find_repo(&name).map(|(_, repo)| repo);
-        let command = registration::put_command(self.call.api, self.queries.edition(), &name, input, before)?;
+        let command = registration::put_command(self.call.api, &name, input, before)?;
         let rootless_docker = command.rootless_docker.filter(|_| is_chosen).into();
         self.commit(state_machine::PutRepo { rootless_docker, ..command }.into()).await
     }
