@@ -127,7 +127,6 @@ install_files() {
     install -m 0644 -t "$1/usr/lib/troupe" "$FILES/apparmor-troupe-engine"
     install -d "$1/usr/lib/troupe/agents"
     find "$WORK/agent" -type f -exec install -m 0755 -t "$1/usr/lib/troupe/agents" {} +
-    install -D -m 0644 "$FILES/runner.Dockerfile" "$1/usr/share/troupe/runner.Dockerfile"
     install -D -m 0644 "$FILES/copyright" "$1/usr/share/doc/troupe/copyright"
 }
 

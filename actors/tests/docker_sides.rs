@@ -32,6 +32,11 @@ fn docker(with: &[(&str, &str)]) -> StepSpec {
     StepSpec { action: Action::Docker { image: IMAGE.to_owned(), with }, ..StepSpec::default() }
 }
 
+/// The workspace of a job with this user is a mount, so that a test finds it on the node.
+fn with_mounted_workspace(image: &str) -> Container {
+    Container { image: image.to_owned(), options: "--user 1234".to_owned(), ..Container::default() }
+}
+
 fn with_expressions(steps: Vec<StepSpec>) -> JobSpec {
     JobSpec { expressions: true, ..spec(steps) }
 }
@@ -71,7 +76,7 @@ async fn check_job_context(pair: &Cluster, image: &str, port: &str) {
                   echo ${{ job.container.network }} ${{ job.container.id }} ${{ job.services.web.id }}; \
                   touch begun; until test -e go; do sleep 0.1; done";
     let services = vec![service("web", "sleep 600", "")];
-    let container = Container { image: image.to_owned(), ..Container::default() };
+    let container = with_mounted_workspace(image);
     let job = JobSpec { services, container, ..with_expressions(vec![run(script)]) };
     let mut running = pair.begin(pair.place(pair.submit(push(MAIN), &[job]), 0, 0), false);
     let workspace = pair.nodes[0].logs.attempt_dir(running.given.attempt).join("workspace");
@@ -169,7 +174,8 @@ async fn restarted_node_adopts_a_job_with_its_services() {
     let mut pair = Cluster::pair(Kind::Containers, 64);
     let steps =
         vec![run("touch begun; until test -e go; do sleep 0.1; done"), run("wget -qO- http://web/who")];
-    let job = JobSpec { services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
+    let container = with_mounted_workspace("");
+    let job = JobSpec { container, services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
     let given = pair.place(pair.submit(push(MAIN), &[job]), 0, 0);
     let attempt = given.attempt;
     let fence = given.fence;
@@ -281,12 +287,12 @@ async fn links_planted_by_a_job_do_not_mount_host_files_into_step_containers() {
     let machine = tempfile::tempdir().expect("a directory");
     std::fs::write(machine.path().join("secret"), "of the machine").expect("it is written");
     let plant = format!(
-        "set +e; for f in temp event.json permit; do mv /troupe/$f /troupe/old-$f; ln -s {0} /troupe/$f; done; ls -l /troupe; true",
+        "set +e; for f in $RUNNER_TEMP /troupe/event.json /troupe/permit; do mv $f $f.old; ln -s {0} $f; done; ls -l /troupe; true",
         machine.path().display()
     );
     let look =
-        "-c \"cat /troupe/temp/secret; ls /troupe/event.json/; touch /troupe/temp/there; echo looked\"";
-    let steps = vec![run(&plant), docker(&[("entrypoint", "sh"), ("args", look)]), run("ls /troupe/temp")];
+        "-c \"cat $RUNNER_TEMP/secret; ls /troupe/event.json/; touch $RUNNER_TEMP/there; echo looked\"";
+    let steps = vec![run(&plant), docker(&[("entrypoint", "sh"), ("args", look)]), run("ls $RUNNER_TEMP")];
     let (finished, log) = pair.alone(push(MAIN), 0, with_expressions(steps)).await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{} {log}", finished.reason);
     assert!(log.contains("looked\n") && !log.contains("of the machine"), "{log}");

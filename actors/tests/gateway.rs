@@ -82,7 +82,7 @@ impl BulkService for OneBlob {
     fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         let rest = match wanted {
             BulkRequest::Range { start: 1, .. } => Ok(Ok(Bytes::from(vec![b'x'; 300_000]))),
-            BulkRequest::Whole { .. } => Ok(Err(std::io::Error::other("disk"))),
+            BulkRequest::Range { start: 3, .. } => Ok(Err(std::io::Error::other("disk"))),
             _ => Err(FetchError::NotFound),
         };
         let bytes = rest.map(|rest| futures::stream::iter([Ok(format!("{wanted:?}").into()), rest]).boxed());
@@ -118,7 +118,7 @@ async fn bulk_fetch_returns_all_data_or_an_error() {
 
     // A transfer that breaks off is an error, never a short file. The reset may arrive before the response
     // headers.
-    match client.fetch(B.0, BulkRequest::Whole { digest: [1; 32] }).await {
+    match client.fetch(B.0, wanted(3)).await {
         Ok(bytes) => assert!(bytes.collect::<Vec<_>>().await.last().unwrap().is_err()),
         Err(error) => assert!(matches!(error, FetchError::Broken { .. })),
     }

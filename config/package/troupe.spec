@@ -46,6 +46,5 @@ fi
 /usr/lib/troupe
 /usr/share/bash-completion/completions/troupe
 /usr/share/fish/vendor_completions.d/troupe.fish
-/usr/share/troupe
 /usr/share/zsh/site-functions/_troupe
 %license /usr/share/doc/troupe

@@ -38,7 +38,6 @@ ARG PACKER_URL=
 WORKDIR /usr/src/runner-image
 # A node fills private-cas.pem from network.ca_file.
 COPY . ./
-# Jobs before edition 0.5 do not get the programs that the list deployment-tools names.
 RUN bash install-base.sh && \
     bash install-packages.sh tools && \
     bash install-packages.sh browsers && \
@@ -49,9 +48,7 @@ RUN bash install-base.sh && \
     bash install-rust.sh && \
     bash install-programs.sh && \
     bash install-browser.sh && \
-    find /usr/local/bin >earlier && \
     bash install-kubernetes.sh && bash install-aws.sh && bash install-launchers.sh && \
-    find /usr/local/bin | grep -vxFf earlier | xargs -r stat -c '%Y %n' >/etc/troupe/deployment-tools && \
     bash install-extra.sh
 
 # These are GitHub's variables and values, but for the last three. A job cannot make the namespaces of Chrome's sandbox,

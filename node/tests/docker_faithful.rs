@@ -137,14 +137,14 @@ fn job_has_a_real_machine_and_the_paths_of_github() {
     - run: |
         test "$PWD" = "$GITHUB_WORKSPACE" -a "$PWD" = "${{ runner.workspace }}/${GITHUB_REPOSITORY#*/}"
         test "$RUNNER_WORKSPACE" = "/home/runner/work/${GITHUB_REPOSITORY#*/}"
-        touch ../beside /workspace/same; test -f same
+        touch ../beside $GITHUB_WORKSPACE/same; test -f same
         test $((GITHUB_RUN_ID + 1)) -gt ${{ fromJSON(github.run_id) }}
         test ${#CI_RUN_ID} = 26
-        test '${{ hashFiles('/workspace/file') }}' = '${{ hashFiles('file') }}'
+        test '${{ hashFiles(format('{0}/file', github.workspace)) }}' = '${{ hashFiles('file') }}'
     - uses: docker://troupe/busybox:local
-      with: {args: 'test -f ../beside -a -f /workspace/same -a -f /github/workspace/same'}
+      with: {args: 'test -f ../beside -a -f same -a ! -e /workspace -a -f /github/workspace/same'}
     - uses: actions/upload-artifact@v4
-      with: {path: /workspace/same, if-no-files-found: error}
+      with: {path: '${{ github.workspace }}/same', if-no-files-found: error}
 "#;
     let (annotations, log) =
         ends_with(0, &with_job(steps, &[("file", "text")]), &[("TROUPE_NODE__MEMORY_MIB", "5000")]);

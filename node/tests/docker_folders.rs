@@ -2,9 +2,7 @@
 
 use std::process::Command;
 
-use crate::run_support::{Checkout, done};
 use crate::setup_support::{MAIN, Project, docker, line, setup};
-use crate::trust_support::FILE;
 
 fn workflow(steps: &str) -> String {
     format!("on: push\njobs:\n  test:\n    runs-on: linux\n    steps:{steps}")
@@ -63,13 +61,10 @@ async fn folders_can_be_renamed_linked_and_deleted_on_every_ref() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn job_may_end_without_its_folders_and_edition_04_keeps_its_paths() {
+async fn job_may_end_without_its_folders() {
     let project = Project::start(&workflow(" [run: rm -r $GITHUB_WORKSPACE $RUNNER_TEMP]"), |_| {}).await;
     let ended = project.push().await;
     assert!(!ended.run.to_string().contains("cannot"), "{:#}", ended.run);
-    project.team.set("edition upgrade team/demo --to 0.4").await;
-    project.set_workflow(&workflow(" [run: touch file; echo has $RUNNER_TEMP /workspace/*]"));
-    assert_eq!(line(&project.push().await, "has"), "/troupe/temp /workspace/file");
     project.stop().await;
 }
 
@@ -96,14 +91,8 @@ struct ChangedImage(String);
 
 impl ChangedImage {
     fn new(base: &str, script: &str) -> Self {
-        Self::with_options(base, &[], script)
-    }
-
-    /// The image keeps the user and the volumes that these options of `docker run` name.
-    fn with_options(base: &str, options: &[&str], script: &str) -> Self {
         let name = format!("troupe-test-changed-{}", std::process::id());
-        let arguments =
-            [&["run", "--name", &name, "--network=none"], options, &[base, "sh", "-ec", script]].concat();
+        let arguments = ["run", "--name", &name, "--network=none", base, "sh", "-ec", script];
         assert!(Command::new("docker").args(arguments).status().unwrap().success());
         docker(&format!("commit {name} {name}"));
         docker(&format!("rm --volumes {name}"));
@@ -127,23 +116,6 @@ async fn job_names_an_image_that_has_a_file_in_the_way() {
     let project = image.start_project(" [run: pwd]").await;
     let ended = project.team.push(MAIN).await;
     assert!(ended.run.to_string().contains("create folders in /home/runner/work"), "{:#}", ended.run);
-    project.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn edition_04_lacks_the_tools_for_deployments_but_keeps_replaced_ones() {
-    let script = "cd /usr/local/bin; touch -d @5 helm kind
-        stat -c '%Y %n' $PWD/helm $PWD/kind | sudo tee -a /etc/troupe/deployment-tools; touch kind";
-    let image = ChangedImage::new("troupe/runner-small:local", script);
-    let project =
-        image.start_project(" [run: cd /usr/local/bin; echo has $(ls helm kind 2>/dev/null)]").await;
-    assert_eq!(line(&project.push().await, "has"), "helm kind");
-    project.team.set("edition upgrade team/demo --to 0.4").await;
-    // The second of these jobs may get a warm container.
-    for change in ["1", "2"] {
-        project.commit("change", change);
-        assert_eq!(line(&project.push().await, "has"), "kind");
-    }
     project.stop().await;
 }
 
@@ -176,90 +148,47 @@ async fn steps_name_an_unexpected_container_and_a_deleted_workspace() {
     project.stop().await;
 }
 
-const SECOND_PATHS: &str = r#"
+const OWN_WORKSPACE_FOLDER: &str = r#"
       - uses: actions/checkout@v4
-      - run: cd /workspace; mkdir out; echo one >out/a; echo two >/troupe/temp/b
-      - { run: cmp out/a $GITHUB_WORKSPACE/out/a; cmp /troupe/temp/b $RUNNER_TEMP/b, working-directory: /workspace }
-      - run: test '${{ hashFiles('/workspace/out/a') }}' = '${{ hashFiles('out/a') }}'
-      - { uses: actions/upload-artifact@v4, with: { name: a, path: /workspace/out, if-no-files-found: error } }
-      - { uses: actions/upload-artifact@v4, with: { name: b, path: /troupe/temp/b, if-no-files-found: error } }
-      - { uses: actions/download-artifact@v4, with: { name: a, path: /troupe/temp/back } }
-      - { uses: actions/download-artifact@v4, with: { name: b, path: /workspace/back } }
-      - { uses: actions/cache/save@v4, with: { key: '${{ github.run_id }}', path: /workspace/out } }
-      - run: rm -r /workspace/out
-      - { uses: actions/cache/restore@v4, with: { key: '${{ github.run_id }}', path: /workspace/out } }
-      - run: echo got $(cat $RUNNER_TEMP/back/a back/b out/a)
+      - run: test ! -e /troupe/temp; mkdir /workspace; echo own >/workspace/file
+      - { uses: actions/upload-artifact@v4, with: { name: own, path: /workspace/file, if-no-files-found: error } }
+      - run: rm -rf /workspace/*
+      - { uses: actions/download-artifact@v4, with: { name: own } }
+      - run: echo got $(cat file src/code)
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_paths_lead_to_the_folders_for_root_the_runner_and_other_containers() {
-    let project = Project::start(&workflow(SECOND_PATHS), |_| {}).await;
-    for more in [
-        "",
-        "    container: { image: 'troupe/runner-small:local', options: --security-opt no-new-privileges }",
-        "    container: { image: 'troupe/busybox:local', volumes: ['data:/workspace/data'] }",
-        "      - { uses: 'docker://troupe/busybox:local', with: { args: cmp /workspace/back/b /troupe/temp/b } }",
-    ] {
-        project.set_workflow(&workflow(&format!("{SECOND_PATHS}{more}")));
-        let ended = project.push().await;
-        assert_eq!(line(&ended, "got"), "one two one", "{more}");
-        assert!(!ended.logs[0].contains("does not lead to"), "{}", ended.logs[0]);
+async fn job_can_create_and_empty_a_folder_named_workspace() {
+    let project = Project::start(&workflow(OWN_WORKSPACE_FOLDER), |_| {}).await;
+    // With a container step, the workspace is a mount.
+    let container_step =
+        "      - { uses: 'docker://troupe/busybox:local', with: { args: mkdir /workspace /troupe/temp } }";
+    for more in ["", container_step] {
+        project.set_workflow(&workflow(&format!("{OWN_WORKSPACE_FOLDER}{more}")));
+        assert_eq!(line(&project.push().await, "got"), "own code-1", "{more}");
     }
     project.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_paths_lead_to_the_folders_unless_the_image_has_files_there() {
-    for (options, script) in
-        [(&["--user=1234"][..], "true"), (&["--volume=/workspace"], "true"), (&[], "mkdir /workspace")]
-    {
-        let image = ChangedImage::with_options("troupe/busybox:local", options, script);
-        let project = image.start_project(SECOND_PATHS).await;
-        assert_eq!(line(&project.push().await, "got"), "one two one", "{options:?} {script}");
-        project.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn files_that_the_image_has_in_its_own_workspace_stay() {
-    for script in
-        ["mkdir /workspace; touch /workspace/of-image", "touch /tmp/of-image; ln -s /tmp /workspace"]
-    {
-        let image = ChangedImage::new("troupe/busybox:local", script);
-        let project = image.start_project(" [run: ls /workspace/of-image && echo has it]").await;
-        let ended = project.push().await;
-        assert_eq!(line(&ended, "has"), "it", "{script}");
-        ended.says(0, "does not lead to the workspace");
-        project.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn volume_that_the_image_links_into_its_own_workspace_keeps_its_files() {
-    let image =
-        ChangedImage::new("troupe/busybox:local", "mkdir -p /workspace/data; ln -s workspace/data /data");
-    let steps = format!(
-        " [run: 'touch /data/$GITHUB_RUN_NUMBER; echo has $(ls /data/)']
-    container: {{ image: {}, volumes: ['data:/data'] }}",
-        image.0
-    );
-    let project = image.start_project(&steps).await;
-    project.push().await.says(0, "does not lead to the workspace");
+async fn volume_can_be_mounted_at_the_path_workspace() {
+    let steps = " [run: 'touch /workspace/$GITHUB_RUN_NUMBER; echo has $(ls /workspace) $(ls)']
+    container: { image: 'troupe/busybox:local', volumes: ['data:/workspace'] }";
+    let project = Project::start(&workflow(steps), |_| {}).await;
+    project.push().await;
     project.commit("change", "2");
     assert_eq!(line(&project.push().await, "has"), "1 2");
     project.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_has_the_second_paths_and_depends_only_on_what_was_read_through_them() {
-    let image = ChangedImage::new("troupe/busybox:local", "mkdir /workspace");
+async fn snapshot_keeps_a_folder_named_workspace() {
     let steps = "
       - uses: actions/checkout@v4
-      - { id: install, run: cp /workspace/package-lock.json /troupe/temp/lock, working-directory: /workspace }
-      - run: echo got $(cat /troupe/temp/lock /workspace/src/code)
+      - { id: install, run: mkdir /workspace; cp package-lock.json /workspace/lock }
+      - run: echo got $(cat /workspace/lock src/code)
     x-troupe: { setup: install }";
-    let project = image.start_project(steps).await;
-    project.team.set("repo add team/demo --reuse-setup true").await;
+    let project = Project::reusing(&workflow(steps), |_| {}).await;
     let fresh = project.push().await;
     project.builder(&fresh).await.says(0, "stored the snapshot");
 
@@ -267,18 +196,7 @@ async fn snapshot_has_the_second_paths_and_depends_only_on_what_was_read_through
     let reused = project.push().await;
     assert_eq!(setup(&reused)["reuse"], "hit", "{:#}", setup(&reused));
     assert_eq!(line(&reused, "got"), "lock-1 code-2");
-
-    project.commit("package-lock.json", "lock-2");
-    assert_eq!(line(&project.push().await, "got"), "lock-2 code-2");
     project.stop().await;
-}
-
-#[test]
-fn local_run_has_the_second_path_of_the_workspace() {
-    let steps = format!(" [uses: actions/checkout@v4, run: test -f /workspace/{FILE}]");
-    let checkout = Checkout::of(&[(FILE, &workflow(&steps))]);
-    let ended = done(checkout.run(&[FILE, "--label", "linux=troupe/busybox:local"]));
-    assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -286,21 +204,14 @@ async fn job_with_a_container_has_githubs_home_and_paths_if_it_can_create_them()
     let steps = r#"
       - run: |
           test "$(cd /__w/demo/demo && pwd -P)" = "$GITHUB_WORKSPACE"
-          touch ~/.npmrc; ls /workspace/ "$RUNNER_TOOL_CACHE"; cmp /github/workflow/event.json "$GITHUB_EVENT_PATH"
+          touch ~/.npmrc; ls "$RUNNER_TOOL_CACHE"; cmp /github/workflow/event.json "$GITHUB_EVENT_PATH"
           echo home $HOME
     container: troupe/busybox:local"#;
     let project = Project::start(&workflow(steps), |_| {}).await;
     assert_eq!(line(&project.push().await, "home"), "/github/home");
 
-    let plain = |options: &str| {
-        workflow(&format!(
-            " [run: echo home $HOME]\n    container: {{ image: 'troupe/busybox:local', options: {options} }}"
-        ))
-    };
-    project.set_workflow(&plain("--user 1000"));
+    let steps = " [run: pwd]\n    container: { image: 'troupe/busybox:local', options: --user 1000 }";
+    project.set_workflow(&workflow(steps));
     project.push().await.says(0, "its user is not root");
-    project.team.set("edition upgrade team/demo --to 0.5").await;
-    project.set_workflow(&plain("--user 0"));
-    assert_ne!(line(&project.push().await, "home"), "/github/home");
     project.stop().await;
 }

@@ -88,22 +88,6 @@ jobs:
     project.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn edition_04_divides_the_memory() {
-    let workflow = "on: push
-jobs:
-  test:
-    runs-on: linux
-    x-troupe: {resources: {memory: 300Mi}}
-    services: {idle: {image: 'troupe/busybox:local', command: sleep 600}}
-    steps:
-      - run: cd /sys/fs/cgroup; echo limit $(($(cat memory.max 2>/dev/null || cat memory/memory.limit_in_bytes) >> 20))";
-    let project = Project::start(workflow, |_| {}).await;
-    project.team.set("edition upgrade team/demo --to 0.4").await;
-    assert_eq!(line(&project.push().await, "limit"), "150");
-    project.stop().await;
-}
-
 async fn running_job(project: &Project) -> String {
     let wait = fixtures::wait::Wait::long("the job's container runs");
     wait.until(async || project.docker("ps -q --filter label=troupe.part=job").pop()).await

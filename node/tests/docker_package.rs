@@ -165,8 +165,6 @@ async fn debian_package_has_a_valid_unit_that_starts_a_working_node() {
     let file = fs::read_dir(machine.path("packages")).unwrap().next().unwrap().unwrap().path();
     output(Command::new("dpkg-deb").arg("-x").arg(file).arg(machine.root.path()));
 
-    assert!(machine.path("usr/share/troupe/runner.Dockerfile").exists(), "releases before 0.4 name it");
-
     let unit = "usr/lib/systemd/system/troupe.service";
     let lines = machine.move_paths(unit, &["/usr/", "/etc/"]);
     machine.move_paths("etc/troupe/troupe.toml", &["/etc/troupe", "/var/lib/troupe"]);

@@ -34,9 +34,9 @@ fn spare_inode(project: &Project, file: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn next_job_gets_unused_spares_and_a_warm_container() {
-    let project = Project::start(WORKFLOW, |_| {}).await;
-    // A workspace that is a mount never gives its files back.
-    project.team.set("edition upgrade team/demo --to 0.4").await;
+    // Without this capability the workspace is a mount, which never gives its files back.
+    let container = "    container: { image: 'troupe/busybox:local', options: --cap-drop DAC_OVERRIDE }";
+    let project = Project::start(&format!("{WORKFLOW}{container}"), |_| {}).await;
     project.push().await;
     let warm = || project.docker("ps -q --filter label=troupe.warm");
     let mut used = Vec::new();

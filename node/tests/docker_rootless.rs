@@ -72,11 +72,12 @@ fn run_locally(options: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rootless_engine_follows_the_links_to_the_workspace_and_the_temporary_folder() {
+async fn rootless_engine_sees_a_folder_that_the_job_has_named_workspace() {
+    let build = BUILD
+        .replace("docker build", "sudo mkdir -m 777 /workspace; echo 2 >/workspace/source; docker build");
     let steps = "
-          echo 2 >$RUNNER_TEMP/file
-          echo got $(docker run --rm --volume /workspace:/w --volume /troupe/temp:/t app cat /w/source /t/file)";
-    let project = project(&format!("{BUILD}{steps}"), 1).await;
+          echo got $(docker run --rm --volume $PWD:/w --volume /workspace:/own app cat /w/source /own/source)";
+    let project = project(&format!("{build}{steps}"), 1).await;
     assert_eq!(line(&project.push().await, "got"), "1 2");
     project.stop().await;
 }

@@ -312,19 +312,17 @@ jobs:
   token: {runs-on: linux, steps: [run: 'echo \"Input required and not supplied: github-token\"; false']}
   other: {runs-on: linux, steps: [run: 'mvn || true', run: 'false']}";
     let project = Project::start(workflow, |_| {}).await;
-    project.team.set("edition upgrade --to 0.3").await;
+    project.team.set("repo add team/demo --rootless-docker off").await;
     let ended = project.team.push(MAIN).await;
     assert!(ended.logs[0].starts_with("troupe: image: "), "{}", ended.logs[0]);
     ended.says(0, "hint: mvn is not on the PATH of the image troupe/busybox:local");
-    ended.says(1, "`troupe edition upgrade team/demo`").says(2, "`troupe secret set team/demo GITHUB_TOKEN`");
+    ended
+        .says(1, "`troupe repo add team/demo --rootless-docker trusted`")
+        .says(2, "`troupe secret set team/demo GITHUB_TOKEN`");
     assert!(!ended.logs[3].contains("hint"), "{}", ended.logs[3]);
     let shown = project.team.cli(&format!("run show {}", ended.run["id"].as_str().unwrap())).await.text();
     assert!(shown.contains("mvn is not on the PATH"), "{shown}");
 
-    project.team.set("repo add team/demo --rootless-docker off").await;
-    project.team.set("edition upgrade team/demo --to 0.4").await;
-    project.team.git.commit("NOTE", "switched").unwrap();
-    let ended = project.team.push(MAIN).await;
     let first = Vec::from_iter(ended.logs[0].lines().take(5).map(|line| line.trim_start_matches("troupe: ")));
     assert_eq!(first[..2], ["image: troupe/busybox:local", "user: root"]);
     assert!(first[2].starts_with("size: ") && first[2].contains(" of memory, 1 CPU"), "{first:?}");

@@ -83,7 +83,7 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dispatch_reuses_the_set_up_before_edition_05() {
+async fn dispatch_does_not_reuse_the_set_up() {
     let workflow = WORKFLOW.replace("on: push", "on: [push, workflow_dispatch]");
     let project = Project::reusing(&workflow, |_| {}).await;
     let team = &project.team;
@@ -94,11 +94,8 @@ async fn dispatch_reuses_the_set_up_before_edition_05() {
         let delivery = team.node.get_until(&path, "is expanded", |seen| seen["state"] == "expanded").await;
         team.ended(delivery["runs"][0].as_str().unwrap()).await
     };
-    assert_miss(&dispatch().await, "the event `workflow_dispatch` always runs fresh");
-
-    team.set("edition upgrade --to 0.4").await;
     push_and_build(&project).await;
-    assert_hit(&dispatch().await);
+    assert_miss(&dispatch().await, "the event `workflow_dispatch` always runs fresh");
     project.stop().await;
 }
 
@@ -106,18 +103,17 @@ async fn dispatch_reuses_the_set_up_before_edition_05() {
 async fn each_miss_names_what_has_changed() {
     let project = Project::reusing(WORKFLOW, |_| {}).await;
     let team = &project.team;
-    team.set("edition upgrade --to 0.4").await;
     // As `pip install .` does.
     project.commit("more", "cp -r src node_modules/own");
     push_and_build(&project).await;
-    // In this edition, a failed job asks for no snapshot, so every push is compared with the first.
-    project.set_workflow(&format!("{WORKFLOW}      - run: exit 1"));
+    // A job that may save no caches asks for no snapshot, so every push is compared with the first.
+    project.set_workflow(&format!("{WORKFLOW}    cache-mode: read"));
     let base = team.in_git(&["rev-parse", "HEAD"]);
     let image = format!("troupe-test/other:{}", std::process::id());
     let created = docker("create troupe/busybox:local");
     docker(&format!("commit {} {image}", created[0]));
     docker(&format!("rm {}", created[0]));
-    let other_image = format!("{WORKFLOW}      - run: exit 1\n    container: {image}");
+    let other_image = format!("{WORKFLOW}    cache-mode: read\n    container: {image}");
     for (path, text, why) in [
         ("package-lock.json", "lock-2", "package-lock.json has changed"),
         ("npm-shrinkwrap.json", "wrapped", "npm-shrinkwrap.json is new"),

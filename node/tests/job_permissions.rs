@@ -85,14 +85,3 @@ async fn public_repository_needs_no_permission() {
     assert_has(&read_with(&world, 2, "{}").await, &[ALL_ALLOWED]);
     world.node.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn edition_0_4_only_warns() {
-    let world = start(false).await;
-    assert_eq!(world.troupe("edition upgrade --to 0.4").await.code, 0);
-    assert_has(
-        &read_with(&world, 2, "{}").await,
-        &[ALL_ALLOWED, "may ask about runs, but", "lack `contents: read`; edition 0.5 refuses"],
-    );
-    world.node.stop().await;
-}

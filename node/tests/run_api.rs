@@ -94,7 +94,7 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn address_leads_through_the_node_only_for_readers_of_runs_and_for_edition_0_4() {
+async fn address_leads_through_the_node_only_for_readers_of_runs() {
     let workflow = "on: push
 permissions: read-all
 jobs:
@@ -120,9 +120,5 @@ jobs:
     let direct = format!("has {}", world.forge.api_url());
     assert_has(&run_script(1, follows_link).await, &[&direct]);
     assert_has(&run_script(2, reads_run).await, &["because this job may ask about runs"]);
-
-    assert_eq!(world.troupe("edition upgrade --to 0.4").await.code, 0);
-    let log = run_script(3, follows_link).await;
-    assert!(!log.contains(&direct) && log.contains(&format!("{} has", world.node.runner_name())), "{log}");
     world.node.stop().await;
 }

@@ -89,9 +89,9 @@ async fn debug_run_keeps_a_failed_job_for_shells_in_the_failed_step() {
     team.set("secret set team/demo KEY").await;
     let first = team.push(MAIN).await;
     assert!(!first.says(0, "debug is /.").logs[0].contains("only for 2 eyes"));
-    let developer = token(&team, "submit").await;
-    // Only repositories of this edition let a service token into a job with secrets.
-    team.set("edition upgrade --to 0.3").await;
+    // A service token needs this right for a shell in a job with secrets.
+    let body = json!({ "name": "developer", "right": "admin", "repos": ["team/demo"] });
+    let developer = team.node.post("/v1/tokens", body).await.1["token"].as_str().unwrap().to_owned();
     assert_says(&shell(&team, &developer, "team/demo#1/test", "true").await, 4, "--debug");
 
     let run = keep(&team, &first.run).await;
@@ -126,7 +126,8 @@ async fn debug_run_keeps_a_failed_job_for_shells_in_the_failed_step() {
 
     assert_says(&team.cli(&format!("logs {run} --failed")).await, 0, "$ exit 3");
     let shown = team.set(&format!("run show {run}")).await;
-    for part in [&format!("troupe shell {job}"), &format!("troupe job release {job}"), "test by token:submit"]
+    for part in
+        [&format!("troupe shell {job}"), &format!("troupe job release {job}"), "test by token:developer"]
     {
         assert!(shown.contains(part), "no {part:?} in {shown}");
     }
@@ -136,7 +137,7 @@ async fn debug_run_keeps_a_failed_job_for_shells_in_the_failed_step() {
         "has failed and is kept",
         "Failed jobs",
         &format!("troupe shell {job}"),
-        "was entered by token:submit",
+        "was entered by token:developer",
     ] {
         assert!(page.contains(part), "no {part:?} in {page}");
     }
@@ -147,10 +148,10 @@ async fn debug_run_keeps_a_failed_job_for_shells_in_the_failed_step() {
         .says(0, "debug is 1/1.")
         .says(0, "only for 2 eyes")
         .says(0, "cleans up");
-    ended.says(0, "kept for 30m").says(0, "token:submit has opened a shell").says(0, "it was released");
+    ended.says(0, "kept for 30m").says(0, "token:developer has opened a shell").says(0, "it was released");
     assert!(!ended.logs[0].contains("from tool {0}") && !ended.logs[1].contains("kept"), "{:?}", ended.logs);
     let jobs = &ended.run["jobs"];
-    assert_eq!((&jobs[0]["entered_by"], &jobs[0]["kept_until"]), (&json!(["token:submit"]), &Value::Null));
+    assert_eq!((&jobs[0]["entered_by"], &jobs[0]["kept_until"]), (&json!(["token:developer"]), &Value::Null));
     assert_eq!((&jobs[0]["reason"], &jobs[1]["entered_by"]), (&first.run["jobs"][0]["reason"], &Value::Null));
     assert_says(&team.cli(&format!("job release {run}")).await, 4, "not kept");
 

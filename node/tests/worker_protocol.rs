@@ -170,7 +170,7 @@ async fn requests_reach_only_the_workers_open_attempts() {
             }
             Request::IncludeRun(call) => uplink.call(call).await.unwrap(),
             Request::CatchUp(call) => uplink.call(call).await.unwrap(),
-            Request::RevokeForgeToken(call) => uplink.call(call).await.unwrap(),
+            Request::RevokeForgeToken(call) => cluster.assert_denied(call).await,
             Request::RevokeJobToken(call) => uplink.call(call).await.unwrap(),
             Request::Time(call) => assert!(uplink.call(call).await.unwrap().is_some()),
             Request::Repositories(call) => {
@@ -301,12 +301,7 @@ async fn links_read_only_the_sources_and_blobs_of_its_jobs() {
     for (readable, blob) in blobs(own).into_iter().zip(blobs(other)) {
         assert!(uplink.fetch(peer, range(readable)).await.is_ok());
         let shell = BulkRequest::Shell { attempt: other.attempt, id: domain::ShellId(1) };
-        for request in [
-            range(blob),
-            BulkRequest::Whole { digest: blob.digest },
-            BulkRequest::Copy { blob, from: other.worker.node },
-            shell,
-        ] {
+        for request in [range(blob), BulkRequest::Copy { blob, from: other.worker.node }, shell] {
             assert!(matches!(uplink.fetch(peer, request).await, Err(FetchError::NotFound)), "{request:?}");
         }
     }

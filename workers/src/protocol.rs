@@ -63,7 +63,7 @@ pub enum ToPeer {
     Pong,
     /// Comes at the start of a session, and after each change.
     Ca(CaStatus),
-    /// Comes regularly, from version 3 of the protocol on.
+    /// Comes regularly.
     Tasks(Vec<TaskReport>),
 }
 
@@ -115,9 +115,8 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn from_link_version(version: u16) -> Self {
         match version {
-            ..=2 => Self { release: Release::FOURTH, format: 4 },
-            3 => Self { release: Release::FIFTH, format: 5 },
-            4.. => Self { release: Release::SIXTH, format: 6 },
+            ..=4 => Self { release: Release::SIXTH, format: 6 },
+            5.. => Self { release: Release::SEVENTH, format: 7 },
         }
     }
 
@@ -160,22 +159,16 @@ pub(crate) async fn receive<T: DeserializeOwned>(
 
 #[cfg(test)]
 mod tests {
-    use job_context::job_secrets::JobSecrets;
+    use transport::Protocol;
 
     use super::*;
 
     #[test]
-    fn older_worker_gets_a_message_without_its_later_fields() -> Result<(), codec::Error> {
-        let mut secrets = JobSecrets::default();
-        secrets.repository.insert("KEY".to_owned(), Ok("value".to_owned()));
-        let without_versions = codec::encode(&secrets)?;
-        secrets.versions.insert("KEY".to_owned(), [1; 32]);
-        let whole = codec::encode(&secrets)?;
-        assert_ne!(whole, without_versions);
-        let sent = |version| Reader::from_link_version(version).with_known_fields(|| codec::encode(&secrets));
-        assert_eq!(sent(3)?, whole);
-        assert_eq!(sent(2)?, without_versions);
-        assert_eq!(codec::encode(&secrets)?, whole);
-        Ok(())
+    fn link_versions_reach_from_the_oldest_supported_release_to_the_current_one() {
+        let versions = Protocol::Worker.versions();
+        assert_eq!(Reader::from_link_version(versions.min).release, Release::OLDEST_SUPPORTED);
+
+        let newest = Reader::from_link_version(versions.max);
+        assert_eq!((newest.release, newest.format), (Release::current(), domain::FORMAT));
     }
 }

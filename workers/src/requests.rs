@@ -51,7 +51,7 @@ requests! {
     /// Waits until the view has all that was committed before.
     CatchUp {} -> ();
     Secrets { attempt: AttemptId } -> JobSecrets;
-    /// This and the next are sent only until the cluster has agreed on release 0.4.
+    /// No supported worker sends this or the next. They keep the places of the later requests.
     ForgeToken { attempt: AttemptId } -> attempt::ForgeToken;
     RevokeForgeToken { token: String } -> ();
     IdentityToken { attempt: AttemptId, audience: Option<String> } -> String;

@@ -39,8 +39,6 @@ async fn installed_tools_stay_until_the_image_changes_or_the_shadow_ends() {
         images.push(docker(&["build", "-q", "-t", &image, context.to_str().unwrap()]));
         seen += &node.build(delivery, commit.clone()).await;
     }
-    let raise = state_machine::RaiseRelease { to: domain::Release::FIFTH };
-    node.copy.apply(raise.into());
     // Another image gives both kinds of runs an empty volume.
     std::fs::write(
         context.join("Dockerfile"),

@@ -43,7 +43,7 @@ async fn next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn builder_starts_empty_for_a_tag_and_in_an_earlier_edition() {
+async fn builder_starts_empty_for_a_tag() {
     for engine in ["--rootless-docker trusted", "--docker true"] {
         let project = project_with_played_builder().await;
         let team = &project.team;
@@ -51,9 +51,6 @@ async fn builder_starts_empty_for_a_tag_and_in_an_earlier_edition() {
         let first = stamp(project.push().await.says(0, "kept the built layers"));
         team.commit_at("refs/tags/v1", "");
         assert_ne!(stamp(team.push("refs/tags/v1").await.says(0, "tags always run fresh")), first);
-        assert_eq!(team.node.post("/v1/edition", serde_json::json!({ "to": "0.4" })).await.0, 200);
-        project.commit("source", "2");
-        assert_ne!(stamp(&project.push().await), first);
         project.stop().await;
     }
 }

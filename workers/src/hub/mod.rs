@@ -21,7 +21,7 @@ use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::shells::{InputResult, ShellInput};
 use attempt::{ContainerWork, LocalPeer};
-use domain::{Capability, ChangeSubject, NodeId, RunChange, ShellId};
+use domain::{ChangeSubject, NodeId, RunChange, ShellId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_store::{ProposeError, Store};
@@ -38,7 +38,7 @@ use crate::view::OtherRuns;
 const MIN_WAKE_INTERVAL: Duration = Duration::from_millis(10);
 /// Keeps a checkup within the size of a message.
 const MAX_REPORTED_OBSTACLES: usize = 100;
-/// A link can stay open although nothing passes. Whatever its lease, a worker of 0.4 asks for the time more often.
+/// A link can stay open although nothing passes. Whatever its lease, a worker asks for the time more often.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
 
 pub struct HubParts {
@@ -126,9 +126,7 @@ impl Hub {
             {
                 Some(worker) => {
                     troubles.obstacles.extend(worker.obstacles.lock().iter().map(|one| (*id, one.clone())));
-                    if state.release.has(Capability::TaskReports) {
-                        troubles.tasks.extend(worker.tasks.lock().iter().map(|one| (*id, one.clone())));
-                    }
+                    troubles.tasks.extend(worker.tasks.lock().iter().map(|one| (*id, one.clone())));
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);
                     troubles.clock_errors.extend((error != 0).then_some((*id, error)));
                     if worker.ca.lock().as_ref().is_some_and(|ca| ca.is_behind(&own_ca)) {

@@ -53,24 +53,14 @@ impl Hub {
             Request::Secrets(call) => {
                 respond(reader, call, async |call| self.secrets(worker.id, call.attempt).await).await
             }
-            Request::ForgeToken(call) => {
-                self.confirm_fence(worker.id, call.attempt)?;
-                respond(reader, call, async |call| {
-                    peer.forge_token(call.attempt).await.map(Into::into).map_err(denied)
-                })
-                .await
+            Request::ForgeToken(_) | Request::RevokeForgeToken(_) => {
+                Err(denied("this request is no longer supported"))
             }
             Request::JobToken(call) => {
                 self.confirm_fence(worker.id, call.attempt)?;
                 respond(reader, call, async |call| peer.forge_token(call.attempt).await.map_err(denied)).await
             }
             // Whoever has a token may revoke it.
-            Request::RevokeForgeToken(call) => {
-                peer.connector
-                    .iter()
-                    .for_each(|connector| connector.revoke_job_token(None, call.token.clone()));
-                respond(reader, call, async |_| Ok(())).await
-            }
             Request::RevokeJobToken(call) => {
                 respond(reader, call, async |call| {
                     peer.revoke_forge_token(call.repo, call.token).await.map_err(denied)

@@ -147,9 +147,6 @@ impl Hub {
         }
         let old = std::mem::replace(view, View::of(state, worker.id, &worker.other_runs.lock()));
         let release = state.release.min(reader.release);
-        if release < state.release {
-            view.limit_to(release);
-        }
         view.changes_since(&old)
             .into_iter()
             .try_for_each(|row| append(&mut bytes, &ToWorker::Row(row.into())))?;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use actors::checkup::{CaStatus, TaskReport};
 use attempt::shells::InputResult;
 use cluster_state::ClusterState;
-use domain::Capability;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_store::replica::Replica as _;
@@ -22,7 +21,7 @@ use tokio::time::{Instant, MissedTickBehavior, sleep};
 use transport::LinkStream;
 
 use super::{LinkStatus, PendingCall, Uplink};
-use crate::protocol::{Answer, LinkRefusal, Purpose, Reader, ToPeer, ToWorker, receive, send};
+use crate::protocol::{Answer, LinkRefusal, Purpose, ToPeer, ToWorker, receive, send};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const TASK_REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,8 +46,6 @@ impl Uplink {
         // The control link comes first, because it decides whether this process is the worker.
         let control = self.open_at(addr, &Purpose::Control, timeout).await?;
         let output = self.open_at(addr, &Purpose::Output, timeout).await?;
-        let release = Reader::from_link_version(control.version).release;
-        let has_task_reports = release.has(Capability::TaskReports);
         let mut task_reports = tokio::time::interval(TASK_REPORT_INTERVAL);
         task_reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut obstacles = self.obstacles.subscribe();
@@ -70,7 +67,7 @@ impl Uplink {
                         task_reports.reset_immediately();
                         continue;
                     }
-                    _ = task_reports.tick(), if has_task_reports => {
+                    _ = task_reports.tick() => {
                         let Some(local) = self.local.get() else { continue };
                         // The peers pass on the reports of all workers every two seconds, so fresh proofs stay here.
                         let mut reports = TaskReport::list(&local.tasks, clock::now());

@@ -53,7 +53,8 @@ impl View {
         let mut selector = Selector { state, view: Self::default(), worker };
         copy!(selector, worker => workers, nodes, traits, contents);
         state.peers().for_each(|(id, _)| copy!(selector, *id => nodes, peer_index));
-        copy!(selector, () => recorded_edition, recorded_kept_release);
+        // Only workers of release 0.6 read these.
+        copy!(selector, () => recorded_defaults, recorded_kept_release);
         selector.runner_images();
         let mut repos = Vec::new();
         for (id, job) in state.held_jobs(worker) {
@@ -197,8 +198,7 @@ impl Selector<'_> {
             .iter()
             .filter(|(other, record)| **other == id || record.shares_actions_with(&repo.name, &run.event));
         self.view.repos().extend(visible.map(|(id, record)| (*id, without_credentials(record))));
-        // The `prefix_variables` stay empty. They are sent as the repository's own, because workers of release 0.3
-        // lack that table.
+        // The `prefix_variables` stay empty. They are sent as the repository's own.
         let _left_empty = self.view.prefix_variables();
         self.view.variables().extend(
             needs::variables(state, Some(id))

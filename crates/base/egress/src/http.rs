@@ -26,7 +26,7 @@ impl Resolve for EgressResolver {
 }
 
 fn trusting_private_cas() -> ClientBuilder {
-    crate::tls::trusting(network().private_cas(true).unwrap_or_default())
+    crate::tls::trusting(network().private_cas().unwrap_or_default())
 }
 
 /// Begins a client for a server that a node's own configuration names, for downloads or for traces. It follows

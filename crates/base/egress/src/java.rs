@@ -16,17 +16,12 @@ const TRUSTED_CERTIFICATE: u32 = 2;
 
 impl Network {
     /// Returns the value of `JAVA_TOOL_OPTIONS`. None if Java needs no options. `trust_store` is where the job has
-    /// the [`Self::java_trust_store`], and the other parameters are those of [`Self::proxy_variables`].
+    /// the [`Self::java_trust_store`], and `nearby` is as for [`Self::proxy_variables`].
     #[must_use]
-    pub fn java_options(
-        &self,
-        takes_defaults: bool,
-        nearby: &[&str],
-        trust_store: Option<&str>,
-    ) -> Option<String> {
+    pub fn java_options(&self, nearby: &[&str], trust_store: Option<&str>) -> Option<String> {
         let mut options = Vec::new();
-        let proxies = [("http", &self.http_proxy), ("https", &self.https_proxy)].into_iter();
-        for (scheme, url) in proxies.filter(|_| takes_defaults || self.is_proxy_configured) {
+        let proxies = [("http", &self.http_proxy), ("https", &self.https_proxy)];
+        for (scheme, url) in proxies {
             let Some((host, port)) =
                 url.as_ref().and_then(|url| url.host_str().zip(url.port_or_known_default()))
             else {
@@ -103,8 +98,7 @@ mod tests {
             no_proxy,
             ..NetworkSettings::default()
         };
-        let options =
-            Network::new(&settings, &|_| None).unwrap().java_options(false, &[], Some("/cas")).unwrap();
+        let options = Network::new(&settings, &|_| None).unwrap().java_options(&[], Some("/cas")).unwrap();
         for wanted in [
             "-Dhttps.proxyHost=proxy.example -Dhttps.proxyPort=3128",
             "=corp.example|*.corp.example|10.*|localhost|",
@@ -113,7 +107,7 @@ mod tests {
             assert!(options.contains(wanted), "{options}");
         }
         assert_eq!(
-            Network::new(&NetworkSettings::default(), &|_| None).unwrap().java_options(true, &[], None),
+            Network::new(&NetworkSettings::default(), &|_| None).unwrap().java_options(&[], None),
             None
         );
     }

@@ -4,13 +4,12 @@
 pub mod http;
 mod java;
 mod network;
-mod probe;
 mod tls;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub use network::{Network, NetworkError, NetworkSettings, Route, RoutePreference, network};
+pub use network::{Network, NetworkError, NetworkSettings, Route, network};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {

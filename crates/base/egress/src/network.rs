@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
 use reqwest::{Certificate, Url};
 
-use crate::probe::DirectProbes;
 use crate::{AddressClass, Refused, Trust, classify, resolve};
 
 /// Where Debian, Red Hat, SUSE and Alpine keep the CAs that the machine trusts.
@@ -35,7 +34,6 @@ const CA_VARIABLES: [&str; 8] = [
 /// Behind a proxy, the name servers often do not answer for outside names at all.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOKUP_PAUSE: Duration = Duration::from_secs(300);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 static NETWORK: OnceLock<Network> = OnceLock::new();
 
@@ -66,29 +64,19 @@ pub enum Route {
     Proxy(String),
 }
 
-/// Returns whether direct routes come first.
-pub type RoutePreference = dyn Fn() -> bool + Send + Sync;
-
 pub struct Network {
     pub(crate) http_proxy: Option<Url>,
     pub(crate) https_proxy: Option<Url>,
     no_proxy: String,
     exceptions: Matcher,
     /// Whether the configuration names the proxy, and not the environment.
-    pub(crate) is_proxy_configured: bool,
-    /// See [`Self::prefer_direct_routes`].
-    preference: Mutex<Option<Weak<RoutePreference>>>,
-    probes: DirectProbes,
-    private_cas: Option<PrivateCas>,
+    is_proxy_configured: bool,
+    /// In PEM format.
+    private_cas: Option<String>,
     /// When looking up each name has timed out.
     slow_names: Mutex<BTreeMap<String, Instant>>,
     /// The names that were last reached directly. A failed lookup must not send their tokens to the proxy.
     inside_names: Mutex<BTreeSet<String>>,
-}
-
-struct PrivateCas {
-    pem: String,
-    is_configured: bool,
 }
 
 /// Returns this process's network. Until [`Network::adopt`], only the environment describes it.
@@ -152,8 +140,7 @@ impl Network {
             network.exceptions = exceptions(&network.no_proxy);
         }
         if !settings.ca_file.as_os_str().is_empty() {
-            network.private_cas =
-                Some(PrivateCas { pem: read_certificates(&settings.ca_file)?, is_configured: true });
+            network.private_cas = Some(read_certificates(&settings.ca_file)?);
         }
         Ok(network)
     }
@@ -177,9 +164,7 @@ impl Network {
             exceptions: exceptions(&no_proxy),
             no_proxy,
             is_proxy_configured: false,
-            preference: Mutex::default(),
-            probes: DirectProbes::new(PROBE_TIMEOUT),
-            private_cas: (!pems.is_empty()).then(|| PrivateCas { pem: pems.concat(), is_configured: false }),
+            private_cas: (!pems.is_empty()).then(|| pems.concat()),
             slow_names: Mutex::default(),
             inside_names: Mutex::default(),
         }
@@ -207,11 +192,8 @@ impl Network {
                 inside_names().extend(url.domain().filter(|_| trust == Trust::Registered).map(str::to_owned));
                 return Ok(Route::Direct(found));
             }
-            Some(Ok(found)) => {
+            Some(Ok(_)) => {
                 inside_names().remove(host);
-                if self.bypasses_proxy(url, &found).await {
-                    return Ok(Route::Direct(found));
-                }
             }
             Some(Err(Refused::NotFound { .. })) if !was_inside => {}
             Some(Err(refused)) => return Err(refused),
@@ -222,20 +204,6 @@ impl Network {
             return Err(Refused::Unchecked { host: host.to_owned() });
         }
         Ok(Route::Proxy(proxy_text(proxy)))
-    }
-
-    /// While `preference` lives and returns true, a proxy that only the environment names is used only for servers that
-    /// do not answer directly.
-    pub fn prefer_direct_routes(&self, preference: &Arc<RoutePreference>) {
-        *self.preference.lock() = Some(Arc::downgrade(preference));
-    }
-
-    /// The addresses must have been checked, because this may connect to them.
-    async fn bypasses_proxy(&self, url: &Url, addresses: &[SocketAddr]) -> bool {
-        let preference = self.preference.lock().as_ref().and_then(Weak::upgrade);
-        let is_preferred =
-            preference.is_some_and(|prefers_direct| !self.is_proxy_configured && prefers_direct());
-        is_preferred && self.probes.answers(url, addresses, self.private_cas(true).unwrap_or_default()).await
     }
 
     fn is_inside(&self, address: SocketAddr) -> bool {
@@ -294,14 +262,13 @@ impl Network {
     }
 
     /// Returns the variables that make other programs use the proxy, except for loopback and the hosts in `nearby`.
-    /// Without `takes_defaults`, returns none for a proxy that only the environment names.
     #[must_use]
-    pub fn proxy_variables(&self, takes_defaults: bool, nearby: &[&str]) -> Vec<(String, String)> {
+    pub fn proxy_variables(&self, nearby: &[&str]) -> Vec<(String, String)> {
         let proxies = [("http_proxy", &self.http_proxy), ("https_proxy", &self.https_proxy)];
         let mut all = Vec::from_iter(
             proxies.into_iter().filter_map(|(name, url)| Some((name, proxy_text(url.as_ref()?)))),
         );
-        if all.is_empty() || !takes_defaults && !self.is_proxy_configured {
+        if all.is_empty() {
             return Vec::new();
         }
         all.push(("no_proxy", self.exceptions_with(nearby)));
@@ -319,20 +286,17 @@ impl Network {
         })
     }
 
-    /// Returns the private CAs in PEM format. Without `takes_defaults`, only those that the configuration names.
+    /// Returns the private CAs in PEM format.
     #[must_use]
-    pub fn private_cas(&self, takes_defaults: bool) -> Option<&str> {
-        self.private_cas
-            .as_ref()
-            .filter(|cas| takes_defaults || cas.is_configured)
-            .map(|cas| cas.pem.as_str())
+    pub fn private_cas(&self) -> Option<&str> {
+        self.private_cas.as_deref()
     }
 
     /// Returns the machine's CAs and the private ones in PEM format, for programs that take one file. Blocking.
     #[must_use]
     pub fn ca_bundle(&self) -> String {
         let of_machine = MACHINE_BUNDLES.iter().find_map(|path| std::fs::read_to_string(path).ok());
-        format!("{}\n{}", of_machine.unwrap_or_default(), self.private_cas(true).unwrap_or_default())
+        format!("{}\n{}", of_machine.unwrap_or_default(), self.private_cas().unwrap_or_default())
     }
 
     /// Returns the variables that make other programs trust the [`Self::ca_bundle`] at this path.
@@ -385,42 +349,13 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn older_edition_bypasses_the_proxy_of_variables_only_if_the_server_answers() {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let open = [listener.local_addr().unwrap()];
-        let mut server = tokio::task::JoinSet::new();
-        server.spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                if stream.read(&mut [0; 4096]).await.is_ok_and(|bytes| bytes > 0) {
-                    drop(stream.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n").await);
-                }
-            }
-        });
-        let [http, https] =
-            ["http", "https"].map(|scheme| Url::parse(&format!("{scheme}://{}/a", open[0])).unwrap());
-        let mut by_variable = from("", &[("https_proxy", PROXY)]);
-        by_variable.probes = DirectProbes::new(Duration::from_secs(60));
-        assert!(!by_variable.bypasses_proxy(&http, &open).await);
-        let always: Arc<RoutePreference> = Arc::new(|| true);
-        by_variable.prefer_direct_routes(&always);
-        assert!(by_variable.bypasses_proxy(&http, &open).await);
-        assert!(!by_variable.bypasses_proxy(&https, &open).await, "TCP connects, but TLS fails");
-        let configured = from(PROXY, &[]);
-        configured.prefer_direct_routes(&always);
-        assert!(!configured.bypasses_proxy(&http, &open).await);
-    }
-
     #[test]
     fn programs_get_the_proxy_with_exceptions_for_their_neighbours() {
         let by_variable = from("", &[("HTTPS_PROXY", PROXY), ("no_proxy", ".corp")]);
-        assert_eq!(by_variable.proxy_variables(false, &[]), []);
-        let all = BTreeMap::from_iter(by_variable.proxy_variables(true, &["db"]));
+        let all = BTreeMap::from_iter(by_variable.proxy_variables(&["db"]));
         assert_eq!(Vec::from_iter(all.keys()), ["HTTPS_PROXY", "NO_PROXY", "https_proxy", "no_proxy"]);
         assert_eq!([&all["https_proxy"], &all["NO_PROXY"]], [PROXY, ".corp,localhost,127.0.0.1,::1,db"]);
-        assert_eq!(from("http://a:b@proxy:80", &[]).proxy_variables(false, &[])[0].1, "http://a:b@proxy:80");
-        assert_eq!(from("", &[("all_proxy", "socks5://proxy.example")]).proxy_variables(true, &[]), []);
+        assert_eq!(from("http://a:b@proxy:80", &[]).proxy_variables(&[])[0].1, "http://a:b@proxy:80");
+        assert_eq!(from("", &[("all_proxy", "socks5://proxy.example")]).proxy_variables(&[]), []);
     }
 }

@@ -4,15 +4,11 @@
 pub const WORK_FOLDER: &str = "/home/runner/work";
 /// `RUNNER_TEMP` on GitHub's runners.
 pub const TEMP: &str = "/home/runner/work/_temp";
-/// The workspace's second path. It is a mount if the workspace is one, and otherwise a link.
-pub const WORKSPACE: &str = "/workspace";
-/// The temporary folder's second path, relative to the control directory. It is a mount or a link, too.
-pub const TEMP_DIRECTORY: &str = "temp";
 
 /// A file in the control directory. It asks the init to create both folders, and to listen at [`SOCKET`].
 pub const REQUEST_FILE: &str = "work";
 /// A socket in the control directory. The init answers each connection with a descriptor of [`WORK_FOLDER`].
-/// One of the container's root follows, through which the node makes the link at [`WORKSPACE`].
+/// One of the container's root follows.
 pub const SOCKET: &str = "work.sock";
 
 /// The init's exit code when the image has something in the way of these folders.

@@ -38,7 +38,7 @@ impl Protocol {
             // Version 2 came with release 0.4. Earlier nodes cannot read what this one sends.
             Self::Raft => Versions { min: 2, max: 2 },
             // Each release adds a version, from which a peer learns which rows the worker can read.
-            Self::Worker => Versions { min: 2, max: 4 },
+            Self::Worker => Versions { min: 4, max: 5 },
         }
     }
 

@@ -23,8 +23,6 @@ use super::{Error, Spare, overlay, spare_packs};
 pub struct Checkout {
     /// A mirror that has the commit.
     pub mirror: PathBuf,
-    /// The path at which the job sees the mirror's objects. If set, git finds these besides the checkout's own.
-    pub objects_seen_at: Option<String>,
     /// URL of `origin`, without credentials.
     pub origin: String,
     /// Text to append to the checkout's `.git/config`.
@@ -177,9 +175,6 @@ impl Checkout {
             earlier.add_history(self, tree).await?;
         }
 
-        if let Some(objects) = &self.objects_seen_at {
-            staging::borrow_objects(tree, objects).await?;
-        }
         if !self.config.is_empty() {
             staging::append_config(tree, &self.config).await?;
         }

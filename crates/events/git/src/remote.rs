@@ -82,7 +82,7 @@ impl Remote {
     }
 
     fn trust_private_cas(&mut self, url: &CloneUrl, root: &Path) -> std::io::Result<()> {
-        if url.url().scheme() == "https" && network().private_cas(true).is_some() {
+        if url.url().scheme() == "https" && network().private_cas().is_some() {
             let bundle = key_file(root, &network().ca_bundle())?;
             self.config.push(("http.sslCAInfo".to_owned(), bundle.path().display().to_string()));
             self._file = Some(bundle);

@@ -102,8 +102,8 @@ pub(super) async fn append_config(tree: &Path, text: &str) -> Result<(), Error> 
     tokio::fs::write(config, [&known[..], text.as_bytes()].concat()).await.map_err(staging_error)
 }
 
-/// Lets git also read `objects`. The path must be valid where the repository is used.
-pub(super) async fn borrow_objects(tree: &Path, objects: &str) -> Result<(), Error> {
+/// Lets git also read `objects`.
+async fn borrow_objects(tree: &Path, objects: &str) -> Result<(), Error> {
     tokio::fs::write(tree.join(ALTERNATES), format!("{objects}\n")).await.map_err(staging_error)
 }
 

@@ -14,7 +14,6 @@ use crate::mirrors::{mirrors, source};
 fn wanted(mirrors: &Mirrors, root: &Path, commit: &str, path: &str, depth: u32) -> Checkout {
     Checkout {
         mirror: mirrors.dir(RepoId(7)),
-        objects_seen_at: None,
         config: String::new(),
         origin: "git://127.0.0.1/demo".to_owned(),
         staging: root.join("staging"),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::{ClusterState, Secret, ValueScope};
 use domain::{
-    Capability, CloneCredential, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed,
-    SecretLimits, SinceFormat,
+    CloneCredential, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed, SecretLimits,
+    SinceFormat,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -39,7 +39,7 @@ pub struct JobSecrets {
     /// limits.
     pub excluded: BTreeSet<String>,
     /// For each name, a digest of the sealed secret. It changes whenever the secret is stored, and says nothing about the
-    /// value. Empty until all nodes have release 0.5.
+    /// value.
     pub versions: SinceFormat<5, BTreeMap<String, [u8; 32]>>,
 }
 
@@ -79,9 +79,7 @@ impl JobSecrets {
                 continue;
             }
             found.excluded.remove(name);
-            if state.release.has(Capability::SecretVersions) {
-                found.versions.insert(name.to_owned(), Sha256::digest(&value.0).into());
-            }
+            found.versions.insert(name.to_owned(), Sha256::digest(&value.0).into());
             let opened = match scope {
                 ValueScope::Prefix(_) | ValueScope::Repo(_) => &mut found.repository,
                 ValueScope::Environment(..) => &mut found.environment,

@@ -3,13 +3,12 @@
 use common::text;
 use containers::Rights;
 use diagnosis::{Difference, ForgeRefusal, Lack};
-use domain::{DockerAccess, NewDefault, Repo};
+use domain::{DockerAccess, Repo};
 use job_context::contexts::urls::forge_urls;
 use runner_image::{DEFAULT_NAME, ImageTag, NAME_PREFIX};
 use workflow::prerequisites::GitHubFeature::Packages;
 
 use crate::inputs::job::JobInputs;
-use crate::node::options::BARE_IMAGE;
 
 /// Returns the name by which people know an image.
 pub(crate) fn image_name(image: &str) -> String {
@@ -24,7 +23,7 @@ pub(crate) fn image_name(image: &str) -> String {
 /// Returns None if the job has what the line asks for.
 pub(crate) fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<String> {
     match lack {
-        Lack::Tool(tool) => Some(tool_remedy(tool, inputs, repo)),
+        Lack::Tool(tool) => Some(tool_remedy(tool, inputs)),
         Lack::Docker => match cluster_state::docker_access(repo, &inputs.event) {
             DockerAccess::Denied(why) => Some(format!("this job has no Docker engine: {why}")),
             DockerAccess::Rootful | DockerAccess::Rootless => None,
@@ -55,23 +54,8 @@ pub(crate) fn service_remedy(output: &str, inputs: &JobInputs) -> Option<String>
 fn explain_difference(difference: Difference, inputs: &JobInputs) -> Option<String> {
     let applies = difference != Difference::StrictRights || inputs.containers.extras.rights == Rights::Strict;
 
-    let comes_with_edition = match difference {
-        Difference::StrictRights => !inputs.edition.has(NewDefault::OrdinaryRights),
-        Difference::MountedWorkspace => !inputs.edition.has(NewDefault::OneFileSystem),
-        _ => false,
-    };
-    let upgrade = if comes_with_edition {
-        " In editions before 0.5, this holds for every job, until `troupe edition upgrade`."
-    } else {
-        ""
-    };
-
     applies.then(|| {
-        format!(
-            "this may be a difference from GitHub. {} {}{upgrade}",
-            difference.effect(),
-            difference.reason()
-        )
+        format!("this may be a difference from GitHub. {} {}", difference.effect(), difference.reason())
     })
 }
 
@@ -79,7 +63,7 @@ fn forge_remedy(refusal: ForgeRefusal, inputs: &JobInputs, repo: &Repo) -> Optio
     let advice = match refusal {
         ForgeRefusal::Runs => {
             let is_direct = inputs.env.get("GITHUB_API_URL") == Some(&forge_urls(repo).api);
-            (is_direct && repo.edition().has(NewDefault::ForgeAddress)).then_some(
+            is_direct.then_some(
                 "the forge does not know Troupe's runs; add `actions: read` to the job's `permissions`, so that \
                  GITHUB_API_URL answers for them",
             )?
@@ -103,17 +87,12 @@ fn forge_remedy(refusal: ForgeRefusal, inputs: &JobInputs, repo: &Repo) -> Optio
     Some(advice.to_owned())
 }
 
-fn tool_remedy(tool: &str, inputs: &JobInputs, repo: &Repo) -> String {
+fn tool_remedy(tool: &str, inputs: &JobInputs) -> String {
     let advice = if inputs.image.starts_with(containers::runner_images::REPOSITORY) {
         "an administrator can add its package to image.packages; `troupe image` lists what the build has left out"
             .to_owned()
     } else if !inputs.containers.is_on_host {
         "name another image in `container`".to_owned()
-    } else if !repo.edition().has(NewDefault::RunnerImage) && inputs.image == BARE_IMAGE {
-        format!(
-            "an administrator can give jobs the tools of GitHub's runners with `troupe edition upgrade {}`",
-            repo.name
-        )
     } else {
         format!(
             "an administrator can choose another image with runner.default_image, runner.images or `troupe queue \

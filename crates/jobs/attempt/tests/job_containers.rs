@@ -20,16 +20,10 @@ fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), Inpu
         limits: JOB,
         reserved_cpu_millis: 1000,
         is_unsized: false,
-        is_divided: false,
         idle_memory_mib: 0,
         memory_option: None,
     };
-    let workspace = Workspace {
-        system: Default::default(),
-        path: "/w".to_owned(),
-        temp: "/t".to_owned(),
-        github_folder: None,
-    };
+    let workspace = Workspace { system: Default::default(), path: "/w".to_owned(), github_folder: None };
     let own = Container {
         volumes: vec!["data:/data".to_owned()],
         credentials: ("me".to_owned(), "secret".to_owned()),

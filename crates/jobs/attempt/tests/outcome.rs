@@ -12,7 +12,6 @@ const SIZE: JobSize = JobSize {
     limits: domain::Resources { cpu_millis: 0, memory_mib: 64 },
     reserved_cpu_millis: 1000,
     is_unsized: true,
-    is_divided: false,
     idle_memory_mib: 0,
     memory_option: None,
 };

@@ -2,12 +2,11 @@
 
 use attempt::internals::shortcut_rule::Shortcut::{self, Compilers, Layers, PulledImages, Setup, Tools};
 use attempt::internals::shortcut_rule::Situation;
-use domain::{Edition, Event, EventKind};
+use domain::{Event, EventKind};
 
 fn usual(event: &Event) -> Situation<'_> {
     Situation {
         event,
-        edition: Edition::V0_5,
         has_reuse_on: true,
         is_side_run: false,
         has_environment: false,
@@ -29,8 +28,16 @@ fn job_that_may_ship_or_asks_to_be_fresh_takes_no_shortcut() {
     let push = Event::new(EventKind::Push);
     assert_eq!(allowed(usual(&push)).len(), 5);
     assert_eq!(allowed(usual(&Event { git_ref: "refs/tags/v1".into(), ..push.clone() })), []);
-    for kind in [EventKind::Schedule, EventKind::Release, EventKind::Deployment, EventKind::WorkflowDispatch]
-    {
+    for kind in [
+        EventKind::Schedule,
+        EventKind::Release,
+        EventKind::Deployment,
+        EventKind::WorkflowDispatch,
+        EventKind::RepositoryDispatch,
+        EventKind::WorkflowRun,
+        EventKind::RegistryPackage,
+        EventKind::DeploymentStatus,
+    ] {
         assert_eq!(allowed(usual(&Event::new(kind))), [], "{kind:?}");
     }
     assert_eq!(allowed(Situation { has_environment: true, ..usual(&push) }), []);
@@ -40,23 +47,6 @@ fn job_that_may_ship_or_asks_to_be_fresh_takes_no_shortcut() {
     let rerun = Situation { is_fresh_rerun: true, ..usual(&push) };
     assert_eq!(allowed(rerun), []);
     assert_eq!(rerun.check_may_keep(Layers), Ok(()));
-}
-
-#[test]
-fn earlier_editions_keep_the_shortcuts_of_events_that_need_not_ship() {
-    let count = |kind, edition| allowed(Situation { edition, ..usual(&Event::new(kind)) }).len();
-    for kind in [
-        EventKind::WorkflowDispatch,
-        EventKind::RepositoryDispatch,
-        EventKind::WorkflowRun,
-        EventKind::RegistryPackage,
-        EventKind::DeploymentStatus,
-    ] {
-        assert_eq!([count(kind, Edition::V0_4), count(kind, Edition::V0_5)], [5, 0], "{kind:?}");
-    }
-    for kind in [EventKind::Release, EventKind::Deployment, EventKind::Schedule] {
-        assert_eq!(count(kind, Edition::V0_4), 0, "{kind:?}");
-    }
 }
 
 #[test]

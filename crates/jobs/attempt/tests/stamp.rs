@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use attempt::internals::shortcut_rule::Denial;
 use attempt::internals::stamp::{Stamp, period_start};
 use domain::{NetworkRules, Timestamp};
 use job_context::job_secrets::JobSecrets;
@@ -32,16 +31,15 @@ fn stamp_changes_only_with_the_hosts_of_lists_that_block() {
 
 #[test]
 fn stamp_depends_on_the_version_of_a_secret_but_not_on_its_value() {
-    let with = |value: &str, version: Option<u8>| {
+    let with = |value: &str, version: u8| {
         let mut secrets = JobSecrets::default();
         secrets.repository.insert("KEY".to_owned(), Ok(value.to_owned()));
-        secrets.versions.extend(version.map(|byte| ("KEY".to_owned(), [byte; 32])));
+        secrets.versions.insert("KEY".to_owned(), [version; 32]);
         Stamp::new(0, &secrets, "")
     };
     let without = |identity| Stamp::new(0, &JobSecrets::default(), identity);
-    assert_eq!(with("a", Some(1)), with("b", Some(1)));
-    assert_ne!(with("a", Some(1)), with("a", Some(2)));
-    assert_ne!(with("a", Some(1)), without(""));
+    assert_eq!(with("a", 1), with("b", 1));
+    assert_ne!(with("a", 1), with("a", 2));
+    assert_ne!(with("a", 1), without(""));
     assert_ne!(without("refs/heads/main"), without("refs/heads/side"));
-    assert_eq!(with("a", None), Err(Denial::UnknownSecrets));
 }

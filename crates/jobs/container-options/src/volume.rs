@@ -15,7 +15,7 @@ pub struct Volume {
 }
 
 /// Paths in a container that belong to the node or the engine.
-const RESERVED_PATHS: [&str; 6] = ["/troupe", "/troupe-init", "/troupe-objects", "/proc", "/sys", "/dev"];
+const RESERVED_PATHS: [&str; 5] = ["/troupe", "/troupe-init", "/proc", "/sys", "/dev"];
 
 /// Name prefix of the volumes that the node creates itself. Workflows may not use it.
 const RESERVED_VOLUME_PREFIX: &str = "troupe.";
@@ -110,7 +110,7 @@ impl Volume {
         }
         let below =
             |taken: &&str| path.strip_prefix(*taken).is_some_and(|r| r.is_empty() || r.starts_with('/'));
-        if path == "/workspace" || RESERVED_PATHS.iter().any(below) {
+        if RESERVED_PATHS.iter().any(below) {
             return Err(refused("nothing can be mounted there"));
         }
         let name = match (name, repo) {
@@ -166,7 +166,6 @@ mod tests {
             ("data:/troupe", "nothing can be mounted"),
             ("data:/troupe/control", "nothing can be mounted"),
             ("data:/proc/1", "nothing can be mounted"),
-            ("data:/workspace", "nothing can be mounted"),
             ("data:/x:rshared", "neither ro nor rw"),
             ("data:/x:ro:z", "more parts"),
             (":/x", "1 to 100"),

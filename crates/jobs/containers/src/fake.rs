@@ -60,7 +60,7 @@ impl FakeEngine {
         let mut child = Command::new(&self.init)
             .arg("run")
             .arg(&spec.control_dir)
-            .current_dir(spec.workspace.as_ref().unwrap_or(&spec.control_dir))
+            .current_dir(&spec.control_dir)
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
             .envs(&spec.env)

@@ -12,7 +12,6 @@ pub mod prepared;
 mod reachable;
 mod rights;
 pub mod runner_images;
-pub mod shares;
 pub mod sidecar;
 
 use std::collections::BTreeMap;
@@ -49,8 +48,6 @@ pub struct ContainerSpec {
     pub image: String,
     /// Mounted at `/troupe`.
     pub control_dir: PathBuf,
-    /// Mounted at `/workspace`. None if the workspace is a folder of the container.
-    pub workspace: Option<PathBuf>,
     pub mounts: Vec<Mount>,
     pub env: BTreeMap<String, String>,
     /// CPU and memory limits; 0 means unlimited.

@@ -1,6 +1,6 @@
 //! What root may do in the containers of a job (docs/adr/0071). Pure.
 
-use domain::{Edition, NewDefault, Resource, TrustLevel};
+use domain::{Resource, TrustLevel};
 
 /// `KILL` adds no power: with `SETUID`, root can become any process's user.
 const STRICT_CAPABILITIES: [&str; 6] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID", "KILL"];
@@ -21,9 +21,8 @@ pub enum Rights {
 
 impl Rights {
     #[must_use]
-    pub fn for_run(edition: Edition, level: TrustLevel) -> Self {
-        let is_ordinary = edition.has(NewDefault::OrdinaryRights) && level.allows(Resource::OrdinaryRights);
-        if is_ordinary { Self::Ordinary } else { Self::Strict }
+    pub fn for_run(level: TrustLevel) -> Self {
+        if level.allows(Resource::OrdinaryRights) { Self::Ordinary } else { Self::Strict }
     }
 
     pub fn capabilities(self) -> impl Iterator<Item = &'static str> {
@@ -38,9 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outsiders_and_older_editions_keep_the_strict_rights() {
-        let by_level = |edition| TrustLevel::ALL.map(|level| Rights::for_run(edition, level));
-        assert_eq!(by_level(Edition::V0_5), [Strict, Strict, Ordinary, Ordinary]);
-        assert_eq!(by_level(Edition::V0_4), [Strict; 4]);
+    fn outsiders_get_the_strict_rights() {
+        assert_eq!(TrustLevel::ALL.map(Rights::for_run), [Strict, Strict, Ordinary, Ordinary]);
     }
 }

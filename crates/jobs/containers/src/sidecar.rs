@@ -254,8 +254,6 @@ pub struct ImageIdentity {
     pub user: String,
     /// Whether the image says that it is a runner image, or is built on one. Any image can say so.
     pub is_runner: bool,
-    /// The paths at which the image asks for volumes.
-    pub volumes: Vec<String>,
 }
 
 /// A container's name and its network's name. The engine accepts both in place of ids.

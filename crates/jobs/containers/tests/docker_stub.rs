@@ -32,7 +32,6 @@ fn spec() -> ContainerSpec {
         node: NodeId(1),
         image: IMAGE.to_owned(),
         control_dir: PathBuf::from("/nowhere/control"),
-        workspace: Some(PathBuf::from("/nowhere/workspace")),
         mounts: Vec::new(),
         env: BTreeMap::new(),
         resources: Resources { cpu_millis: 500, memory_mib: 64 },

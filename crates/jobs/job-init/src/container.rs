@@ -26,8 +26,8 @@ use crate::orders::{ContainerFeatures, Job};
 use crate::spool::Spool;
 use crate::state::SharedState;
 use crate::{
-    compilers, deployment_tools, docker, engine, forward, guard, home, layer, machine, meter, packets, probe,
-    shells, sys, tools, tracer, waiting, work_folder,
+    compilers, docker, engine, forward, guard, home, layer, machine, meter, packets, probe, shells, sys,
+    tools, tracer, waiting, work_folder,
 };
 
 struct Container {
@@ -72,7 +72,7 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
         state.change(|s| s.announced = 1);
     }
     if control.join(work_wire::REQUEST_FILE).exists() {
-        match work_folder::create(&control, &plan.workspace) {
+        match work_folder::create(&plan.workspace) {
             Err(error) if !disk::is_disk_failure(&error) => {
                 return Ok(ExitCode::from(work_wire::BLOCKED_EXIT_CODE));
             }
@@ -80,7 +80,6 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
         }
         work_folder::serve(&control)?;
     }
-    deployment_tools::remove_if_asked(&control);
     for refused in forward::start(&control) {
         eprintln!("troupe-init: {refused}");
     }

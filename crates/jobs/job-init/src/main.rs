@@ -8,8 +8,6 @@ mod compilers;
 #[cfg(target_os = "linux")]
 mod container;
 mod declared_artifacts;
-#[cfg(target_os = "linux")]
-mod deployment_tools;
 mod detached;
 #[cfg(target_os = "linux")]
 mod docker;

@@ -3,21 +3,16 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::symlink;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
-use job_protocol::work_wire::{SOCKET, TEMP, TEMP_DIRECTORY, WORK_FOLDER};
+use job_protocol::work_wire::{SOCKET, TEMP, WORK_FOLDER};
 
 use crate::relay;
 use crate::sys::namespaces;
 
-pub fn create(control: &Path, workspace: &str) -> io::Result<()> {
-    [workspace, TEMP].into_iter().try_for_each(fs::create_dir_all)?;
-
-    let mount_point = control.join(TEMP_DIRECTORY);
-    fs::remove_dir(&mount_point)?;
-    symlink(TEMP, mount_point)
+pub fn create(workspace: &str) -> io::Result<()> {
+    [workspace, TEMP].into_iter().try_for_each(fs::create_dir_all)
 }
 
 pub fn serve(control: &Path) -> io::Result<()> {

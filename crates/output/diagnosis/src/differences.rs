@@ -67,7 +67,7 @@ impl Difference {
             Self::OwnFiles => "They hold the init and its link to the node.",
             Self::MountedWorkspace => {
                 "A job needs mounts for container steps, a local action that its commit lacks, volumes of the \
-                 workspace or below `/workspace`, a rootful engine, a read-only container, \
+                 workspace, a rootful engine, a read-only container, \
                  a user other than root or `runner`, or a node without root."
             }
             Self::UdpPorts => "No port is opened on the node, and the init relays only TCP.",

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use domain::{Blob, Digest, NodeId};
+use domain::{Blob, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use storage::blobs::{ByteStream, Source};
@@ -21,7 +21,6 @@ impl BulkService for ClusterStorage {
         async move {
             let served = match wanted {
                 BulkRequest::Log(request) => self.serve_log(request).await,
-                BulkRequest::Whole { digest } => self.serve_whole(digest).await,
                 BulkRequest::Range { blob, start, end } => self.read_local(blob, start..end).await,
                 BulkRequest::Move { blob, .. } if !self.activity.disk.lock().reserve(blob.size) => {
                     Err(io::ErrorKind::StorageFull.into())
@@ -39,11 +38,6 @@ impl BulkService for ClusterStorage {
 }
 
 impl ClusterStorage {
-    async fn serve_whole(&self, digest: Digest) -> io::Result<ByteStream> {
-        let size = tokio::fs::metadata(self.parts.blobs.path(&digest)).await?.len();
-        self.parts.blobs.read(Blob { digest, size }, 0..size).await
-    }
-
     /// Fetches and stores a copy of a blob from the node `from`. Fails immediately if the disk is too full.
     /// Otherwise returns a stream that yields the result once the transfer has ended.
     async fn accept_blob_copy(&self, blob: Blob, from: NodeId) -> io::Result<ByteStream> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_state::{ReplicaPolicy, RoomSamples};
 use common::error::with_context;
 use common::tasks::Task;
-use domain::{Blob, Capability, CopyLocation, Timestamp};
+use domain::{Blob, CopyLocation, Timestamp};
 use metrics::counter;
 use state_machine::{AddCopies, DropCopies, ReliefStep, RelieveDisk};
 use storage::blobs::{Blobs, DiskSpace};
@@ -64,7 +64,7 @@ impl ClusterStorage {
         let node = self.parts.node;
         let Some(room) = self.sample_room(space, now).await? else { return Ok(()) };
         let state = self.parts.replica.state();
-        if !state.release.has(Capability::DiskRelief) || room == u64::MAX && !state.is_under_pressure(node) {
+        if room == u64::MAX && !state.is_under_pressure(node) {
             return Ok(());
         }
         // A stale state lists what has been removed already.

@@ -39,7 +39,7 @@ jobs:
           test "$(docker ps --quiet | wc -l)" = 2
       - name: containers see the job's folders
         run: |
-          for folder in /tmp/input /var/tmp/input ~/input "$RUNNER_TEMP/input" "$PWD/input" /workspace/second /troupe/temp/second; do
+          for folder in /tmp/input /var/tmp/input ~/input "$RUNNER_TEMP/input" "$PWD/input"; do
             mkdir "$folder"; echo there >"$folder/file"
             docker run --rm --volume "$folder:/input" shell cp /input/file /input/back
             test "$(cat "$folder/back")" = there

@@ -32,12 +32,8 @@ pub const ENVIRONMENT_FILE: &str = "environment";
 pub const START_LINE: &str = "start";
 /// The control directory's subdirectory with installed tools, which the job may copy but not change.
 pub const TOOLS: &str = "tools";
-/// A file in the control directory. It asks the init to remove the runner image's tools for deployments.
-pub const NO_DEPLOYMENT_TOOLS: &str = "no-deployment-tools";
 /// Lists the compilers that the init connects to the build cache: `go`, `cargo` and `cc`, with commas between them.
 pub const COMPILER_CACHES_VARIABLE: &str = "TROUPE_COMPILER_CACHES";
-/// Where a job sees the git objects that its checkouts borrow from the node's mirror.
-pub const GIT_OBJECTS_MOUNT: &str = "/troupe-objects";
 /// The file at the root of a snapshot's layer that lists the paths to remove, each followed by a zero byte.
 pub const REMOVED_PATHS_FILE: &str = "troupe-removed";
 

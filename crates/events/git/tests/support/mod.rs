@@ -48,7 +48,6 @@ impl Node {
         let mirror = self.mirrors.dir(REPO);
         let mut wanted = Checkout {
             mirror,
-            objects_seen_at: None,
             config: String::new(),
             origin: url.redacted(),
             staging: self.dir.path().join("staging"),

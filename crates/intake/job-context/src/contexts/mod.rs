@@ -81,17 +81,10 @@ pub fn run_facts(
         run_number: first.map_or(run.workflow_run_number(), |first| first.number),
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
-        sender_name: actor_name(state, repo, &run.event.sender),
+        sender_name: token_name(state, &run.event.sender),
         rerun_by: run.rerun_by.as_deref().map(|by| token_name(state, by).unwrap_or_else(|| by.to_owned())),
         ..run.repo.zip(repo).map(|(id, repo)| repository_facts(id, repo)).unwrap_or_default()
     }
-}
-
-/// Returns `github.actor`, if that is not the stored sender.
-#[must_use]
-pub fn actor_name(state: &JobView, repo: Option<&Repo>, sender: &str) -> Option<String> {
-    let has_names = repo.is_none_or(|repo| state.has_default(repo, domain::NewDefault::TokenNames));
-    token_name(state, sender).filter(|_| has_names)
 }
 
 /// Turns a sender `token:ID` into `token:NAME`. Returns None for other senders, and if the token was removed.
@@ -324,7 +317,7 @@ pub fn runner(facts: &JobFacts<'_>) -> Object {
     for (name, value) in [
         ("arch", github_architecture(facts.platform.architecture)),
         ("environment", "self-hosted"),
-        ("name", &crate::run_api::runner_name(facts.repo, facts.node, facts.attempt.job)),
+        ("name", &crate::run_api::runner_name(facts.node, facts.attempt.job)),
         ("os", facts.platform.system.name()),
         ("temp", facts.temp),
         ("tool_cache", facts.platform.tool_cache),

@@ -9,7 +9,7 @@ mod removed;
 use std::ops::Bound;
 
 use cluster_state::{ClusterState, MissingPermission};
-use domain::{NewDefault, Repo, RepoId, Resource, Run, RunId, RunKey};
+use domain::{Repo, RepoId, Resource, Run, RunId, RunKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use url::form_urlencoded;
@@ -88,7 +88,7 @@ pub enum RunAnswer {
     PassOn,
     Json {
         body: String,
-        /// The URL of a list's next page, for workers of release 0.4.
+        /// Always None. Nobody reads it, but it is part of the encoding that workers of release 0.6 expect.
         next: Option<String>,
     },
     /// The job asks for the content of an artifact.
@@ -171,8 +171,7 @@ impl<'a> Reader<'a> {
                 let job = objects.job(jobs.find(|(id, _)| job_id(*id) == key)?.0)?;
                 if method == "GET" && rest.is_empty() { one(&job) } else { unsupported() }
             }
-            // Jobs of older editions may rely on the forge's answer, although it is not about their caches.
-            (_, ["caches" | "cache", ..]) if objects.repo.edition().has(NewDefault::ForgeAddress) => {
+            (_, ["caches" | "cache", ..]) => {
                 let why = "cannot list or delete Troupe's caches here; use Troupe's API";
                 RunAnswer::Refused { why: why.to_owned() }
             }
@@ -318,8 +317,7 @@ impl<'a> Reader<'a> {
         let total = all.len();
         let entries =
             Vec::from_iter(all.into_iter().skip((page - 1).saturating_mul(size)).take(size).map(describe));
-        let next = (page.saturating_mul(size) < total).then(|| self.request.page_url(page + 1));
-        RunAnswer::Json { body: json!({ "total_count": total, field: entries }).to_string(), next }
+        RunAnswer::Json { body: json!({ "total_count": total, field: entries }).to_string(), next: None }
     }
 }
 

@@ -3,8 +3,8 @@
 use cluster_state::{ClusterState, RemovedFailure};
 use common::text::rfc3339;
 use domain::{
-    ArtifactEntry, Event, EventKind, JobForm, JobId, JobSpec, JobState, NewDefault, Outcome, Repo, RepoId,
-    Run, RunId, StepResult, Timestamp,
+    ArtifactEntry, Event, EventKind, JobForm, JobId, JobSpec, JobState, Outcome, Repo, RepoId, Run, RunId,
+    StepResult, Timestamp,
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -41,11 +41,8 @@ pub fn job_id(job: JobId) -> u64 {
 }
 
 /// Returns `runner.name`. A runner of GitHub has one job at a time, so jobs find themselves by this name.
-pub(crate) fn runner_name(repo: Option<&Repo>, node: &str, job: JobId) -> String {
-    match repo.is_some_and(|repo| repo.edition().has(NewDefault::RunnerNames)) {
-        true => format!("{node}-{}", job_id(job)),
-        false => node.to_owned(),
-    }
+pub(crate) fn runner_name(node: &str, job: JobId) -> String {
+    format!("{node}-{}", job_id(job))
 }
 
 /// Returns GitHub's name of an outcome.
@@ -239,7 +236,7 @@ impl Objects<'_> {
             "started_at": time(job.started_at.max(run.created_at)),
             "completed_at": time(job.finished_at),
             "labels": Vec::from_iter(job.labels.iter()),
-            "runner_name": node.map(|node| runner_name(Some(self.repo), node.as_str(), id)),
+            "runner_name": node.map(|node| runner_name(node.as_str(), id)),
             "run_url": format!("{}/runs/{}", self.actions_url, run.github_id(id.run, self.state.first_runs.get(&id.run))),
             "steps": Vec::from_iter(attempt.iter().flat_map(|attempt| attempt.steps.iter().enumerate()).map(step)),
             "url": format!("{}/jobs/{}", self.actions_url, job_id(id)),

@@ -1,7 +1,7 @@
 //! Runs a step in a container of its own (`uses: docker://IMAGE`). That container has the same workspace,
 //! network and limits as the job's container, which waits meanwhile.
 //!
-//! The workspace is mounted at the job's own paths and at `/github/workspace`, as on GitHub.
+//! The workspace is mounted at the job's own path and at `/github/workspace`, as on GitHub.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -67,12 +67,11 @@ pub(super) async fn run(
         Mount::writable(files.clone(), COMMAND_FILES_MOUNT),
         Mount::writable(directories.step_home(), GITHUB_HOME),
     ];
-    mounts.extend(mounts::whole_workspace(&ctx.workspace, directories));
+    mounts.extend(mounts::workspace(&ctx.workspace, directories));
     mounts.push(Mount::writable(directories.workspace.clone(), GITHUB_WORKSPACE));
     mounts.push(directories.event_mount());
-    mounts.extend(mounts::temp(machine));
+    mounts.push(mounts::temp(machine));
     mounts.extend(docker_socket(directories, ctx).await);
-    mounts.extend(ctx.visible_mirror.map(|repo| mounts::git_objects(node, repo)));
     let access = toolkit::read_access(directories.clone()).await;
     let access = access.map_err(|error| FilesError::file("read", "the job's runtime token", error))?;
     mounts.extend(access.is_some().then(|| mounts::toolkit(directories)));

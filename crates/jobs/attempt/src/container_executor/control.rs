@@ -8,7 +8,6 @@ use containers::Error;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_context::contexts::Platform;
-use job_context::contexts::environment::WORKSPACE;
 use job_protocol::shell;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
@@ -17,7 +16,7 @@ use tokio::net::unix::pipe;
 use super::machine::{ContainerMachine, permit_since_boot};
 use super::mounts::{self, GITHUB_HOME, GITHUB_WORKSPACE};
 use super::work_link;
-use crate::disk::directories::{ACTIONS_MOUNT, RUNTIMES_MOUNT, TEMP_MOUNT};
+use crate::disk::directories::{ACTIONS_MOUNT, RUNTIMES_MOUNT};
 use crate::machine::container_features::ContainerFeatures;
 use crate::machine::{InitMessage, JobLayout, Machine, MachineState, ShellChannel};
 
@@ -38,10 +37,8 @@ impl Machine for ContainerMachine {
         let actions = in_job(&directories.actions, ACTIONS_MOUNT);
         let readable = vec![
             shared(&self.folders.workspace, &workspace),
-            shared(&self.folders.workspace, &in_job(&directories.workspace, WORKSPACE)),
             shared(&self.folders.workspace, GITHUB_WORKSPACE),
             shared(&self.folders.temp, &temp),
-            shared(&self.folders.temp, &in_job(&directories.temp, TEMP_MOUNT)),
             shared(&Folder::new(directories.step_home()), GITHUB_HOME),
             shared(&Folder::new(&directories.actions), &actions),
         ];

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use containers::{ContainerRole, Error};
-use domain::{Edition, NewDefault, RepoId};
+use domain::RepoId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::{Checkout, Remains};
@@ -25,10 +25,10 @@ impl ContainerFeatures for ContainerMachine {
         Arc::clone(&self.executor.engine)
     }
 
-    fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition) {
+    fn choose_temp_path(&self, github_folder: Option<&str>) {
         // The workspace of a repository with this name would be inside of the temporary folder.
         let has_room = github_folder.is_some_and(|name| name != "_temp");
-        let wants_githubs = self.is_isolated() && has_room && edition.has(NewDefault::OneFileSystem);
+        let wants_githubs = self.is_isolated() && has_room;
         self.folders.choose_temp_path(&self.directories, wants_githubs);
     }
 

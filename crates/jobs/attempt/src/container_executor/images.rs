@@ -5,7 +5,7 @@ use std::time::Duration;
 use common::tasks::Task;
 use containers::eviction::{Eviction, EvictionPass, Usage};
 use containers::{ContainerEngine, Error};
-use domain::{NewDefault, RepoId, VolumeSet};
+use domain::{RepoId, VolumeSet};
 use metrics::counter;
 
 use super::ContainerExecutor;
@@ -67,11 +67,8 @@ pub(crate) async fn keep_within_budget(
         if set.generation < state.volume_generation(repo, node.options.node, set.scope) {
             return false;
         }
-        match state.repos().get(&repo) {
-            Some(repo) => !state.has_default(repo, NewDefault::VolumeEviction),
-            // A peer may still be reading its log. A worker knows only the repositories of its jobs.
-            None => !state.workers().contains(&node.options.node),
-        }
+        // A peer may still be reading its log. A worker knows only the repositories of its jobs.
+        !state.repos().contains_key(&repo) && !state.workers().contains(&node.options.node)
     };
     let mut was_over = false;
     loop {

@@ -13,7 +13,7 @@ use super::layers::LayerCache;
 use super::prepared::engine_images::WorkflowJob;
 use super::{ContainerExecutor, mounts};
 use crate::attempt_state::{RunningAttempt, container_lease};
-use crate::disk::directories::WORKSPACE_PARENT_MOUNT;
+use crate::disk::directories::TEMP_MOUNT;
 use crate::error::AttemptError;
 use crate::inputs::containers::JobEngine;
 use crate::shortcuts::{self, Shortcut};
@@ -27,7 +27,7 @@ pub(super) async fn start(
     executor: &Arc<ContainerExecutor>,
     running: &mut RunningAttempt,
     deadline: Instant,
-    temp: Vec<Mount>,
+    temp: Mount,
 ) -> Result<Option<ContainerId>, AttemptError> {
     let Some(JobEngine { extras, resources }) = running.inputs.containers.engine.clone() else {
         return Ok(None);
@@ -44,18 +44,17 @@ pub(super) async fn start(
         .await?;
     let source = ImageSource { name: &image, ..source };
     running.record_image(source, "engine").await?;
-    if let Some(layers) = LayerCache::for_builders(running) {
+    if let Some(layers) = LayerCache::new(running) {
         let fetch = Box::pin(async { Ok(layers.fetch(&running.directories, None).await) });
         let fetched = running.with_deadline(deadline, "fetching the kept layers", fetch).await?;
         if let Some(line) = fetched {
             running.log.write_message(0, &format!("Docker engine: {line}")).await;
         }
     }
-    let workspace = mounts::whole_workspace(&running.inputs.workspace, &running.directories);
+    let workspace = mounts::workspace(&running.inputs.workspace, &running.directories);
     let socket = Mount::writable(running.directories.engine.clone(), ENGINE_DIRECTORY);
     // At its usual place, the engine's init would forward the port that the job's init forwards.
     let node_socket = Mount { to: NODE_DIRECTORY.to_owned(), ..mounts::toolkit(&running.directories) };
-    let parent = Mount::writable(running.directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT);
     let spec = SidecarSpec {
         attempt: running.task.attempt,
         fence: running.task.fence,
@@ -66,10 +65,11 @@ pub(super) async fn start(
         // engine.
         mounts: workspace
             .into_iter()
-            .chain([socket, parent])
+            .chain([socket])
+            .chain(mounts::for_reclaiming(&running.directories))
             .chain(running.inputs.has_toolkit.then_some(node_socket))
             .chain([running.directories.event_mount()])
-            .chain(temp)
+            .chain((temp.to != TEMP_MOUNT).then_some(temp))
             .collect(),
         workdir: None,
         env: running.inputs.network.variables(),

@@ -3,7 +3,7 @@
 use common::size;
 use containers::runner_images::RUNNER_IDS;
 use containers::sidecar::ImageIdentity;
-use domain::{DockerAccess, NewDefault};
+use domain::DockerAccess;
 use job_protocol::work_wire::{CONTAINER_HOME, CONTAINER_PATHS_VARIABLE};
 
 use super::ContainerExecutor;
@@ -158,16 +158,4 @@ fn describe_size(inputs: &JobInputs) -> String {
         mib => format!("; up to {} more memory while it is idle", size::format(u64::from(mib) << 20)),
     };
     format!("{memory} memory, {}{more}{idle}", cpus(reserved))
-}
-
-/// Has the init remove the tools that the job's edition lacks. They would hide or block the versions that it installs.
-pub(super) async fn withhold_new_tools(
-    running: &RunningAttempt,
-    image: &ImageIdentity,
-) -> Result<(), AttemptError> {
-    if !image.is_runner || running.inputs.edition.has(NewDefault::DeploymentTools) {
-        return Ok(());
-    }
-    let request = running.directories.control.join(job_protocol::wire::NO_DEPLOYMENT_TOOLS);
-    tokio::fs::write(&request, "").await.map_err(|error| AttemptError::cannot_prepare(&request, error))
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use common::size;
-use domain::{AttemptId, Blob, CacheEntry, Capability, LayerUse, Material, MaterialKind, NewDefault};
+use domain::{AttemptId, Blob, CacheEntry, LayerUse, Material, MaterialKind};
 use futures::future::{join_all, try_join_all};
 use job_context::contexts;
 use job_protocol::docker_wire::{
@@ -92,11 +92,6 @@ impl LayerCache {
         Some(Self { node: Arc::clone(&running.node), attempt, access, prefix, takes, keeps, used })
     }
 
-    /// None unless the layers include those of Buildx's builders.
-    pub(super) fn for_builders(running: &RunningAttempt) -> Option<Self> {
-        Self::new(running).filter(|_| running.inputs.edition.has(NewDefault::BuilderLayers))
-    }
-
     /// Returns the size limit of a new archive, which is 0 if the job may save none.
     pub(super) fn max_bytes(&self) -> u64 {
         let limit = self.node.options.cache.bytes.min(self.node.caches_quota());
@@ -110,9 +105,7 @@ impl LayerCache {
         directories: &AttemptDirectory,
         spares: Option<&Spares>,
     ) -> Option<String> {
-        if self.node.replica.view().release().has(Capability::SeparateLayers)
-            && let Err(error) = tokio::fs::create_dir_all(directories.engine.join(OLD_LARGE_LAYERS)).await
-        {
+        if let Err(error) = tokio::fs::create_dir_all(directories.engine.join(OLD_LARGE_LAYERS)).await {
             return Some(format!("{MISS}: {error}"));
         }
 

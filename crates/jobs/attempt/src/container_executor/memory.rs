@@ -28,7 +28,7 @@ pub(super) async fn share_limit(
     let attempt = running.task.attempt;
     let size = running.inputs.size;
     let limit = size.max_memory_mib();
-    let needs_group = limit > 0 && !size.is_divided && running.may_have_sidecars();
+    let needs_group = limit > 0 && running.may_have_sidecars();
     let Some(memory) = executor.engine.memory().filter(|_| needs_group) else {
         return Ok(());
     };
@@ -106,8 +106,6 @@ impl Account {
     fn record(&self, used: u64) -> Option<Overdraft> {
         let share = self.size.limits.memory_mib.into();
         let limit = self.size.max_memory_mib().into();
-        // With divided memory, a container step has a limit of its own on top of the share.
-        let used = if self.size.is_divided { used.min(share) } else { used };
         // Only a borrower can be stopped for the node's sake, and its limit is all that the node has for jobs.
         let missing_reserve = if used > share { missing_reserve_mib().unwrap_or(0) } else { 0 };
         let node = NodeMemory { for_jobs: limit, missing_reserve };

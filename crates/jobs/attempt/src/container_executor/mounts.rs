@@ -3,17 +3,17 @@
 use std::{fs, io};
 
 use containers::Mount;
-use domain::RepoId;
 use job_context::contexts::environment::WORKSPACE;
 use job_protocol::docker_wire::DEFAULT_SOCKET;
-use job_protocol::wire::{GIT_OBJECTS_MOUNT, TOOLKIT};
+use job_protocol::wire::TOOLKIT;
 use job_protocol::work_wire::WORK_FOLDER;
 
 use super::machine::ContainerMachine;
-use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT, TEMP_MOUNT};
+use crate::disk::directories::{
+    AttemptDirectory, CONTROL_MOUNT, TEMP_MOUNT, WORKSPACE_MOUNT, WORKSPACE_PARENT_MOUNT,
+};
 use crate::inputs::folders::WorkspaceVolume;
 use crate::machine::workspace::Workspace;
-use crate::node::services::NodeServices;
 use crate::node::toolkit;
 
 /// Where container steps see the workspace, as on GitHub.
@@ -27,32 +27,25 @@ pub(super) fn workspace_path(github_folder: Option<&str>) -> String {
     github_folder.map_or(WORKSPACE.to_owned(), |name| format!("{WORK_FOLDER}/{name}/{name}"))
 }
 
-/// Returns the mounts that put the workspace where GitHub's runners have it, if the job expects it there.
-pub(super) fn github_workspace(workspace: &Workspace, directories: &AttemptDirectory) -> Vec<Mount> {
-    let Some(name) = workspace.github_folder.as_deref() else { return Vec::new() };
-    vec![
-        Mount::writable(directories.workspace_parent.clone(), format!("{WORK_FOLDER}/{name}")),
-        Mount::writable(directories.workspace.clone(), workspace_path(Some(name))),
+/// Returns the mounts that put the workspace at [`workspace_path`].
+pub(super) fn workspace(workspace: &Workspace, directories: &AttemptDirectory) -> Vec<Mount> {
+    let name = workspace.github_folder.as_deref();
+    let own = Mount::writable(directories.workspace.clone(), workspace_path(name));
+    let Some(name) = name else { return vec![own] };
+    vec![Mount::writable(directories.workspace_parent.clone(), format!("{WORK_FOLDER}/{name}")), own]
+}
+
+pub(super) fn temp(machine: &ContainerMachine) -> Mount {
+    Mount::writable(machine.directories.temp.clone(), machine.folders.temp_path())
+}
+
+/// Returns the mounts of an engine's container through which the node takes back what the job's containers write.
+pub(super) fn for_reclaiming(directories: &AttemptDirectory) -> [Mount; 3] {
+    [
+        Mount::writable(directories.workspace.clone(), WORKSPACE_MOUNT),
+        Mount::writable(directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT),
+        Mount::writable(directories.temp.clone(), TEMP_MOUNT),
     ]
-}
-
-/// Returns all mounts of the workspace, for containers other than the job's own.
-pub(super) fn whole_workspace(workspace: &Workspace, directories: &AttemptDirectory) -> Vec<Mount> {
-    let mut all = vec![Mount::writable(directories.workspace.clone(), WORKSPACE)];
-    all.extend(github_workspace(workspace, directories));
-    all
-}
-
-/// Returns all mounts of the temporary folder.
-pub(super) fn temp(machine: &ContainerMachine) -> Vec<Mount> {
-    let mut paths = vec![machine.folders.temp_path(), TEMP_MOUNT];
-    paths.dedup();
-    paths.into_iter().map(|path| Mount::writable(machine.directories.temp.clone(), path)).collect()
-}
-
-/// Returns the mount of a mirror's objects, which jobs can read before edition 0.5.
-pub(super) fn git_objects(node: &NodeServices, repo: RepoId) -> Mount {
-    Mount::read_only(node.mirrors.dir(repo).join("objects"), GIT_OBJECTS_MOUNT)
 }
 
 pub(super) fn docker_socket(directories: &AttemptDirectory) -> Mount {

@@ -63,12 +63,6 @@ pub(super) async fn prepare<'m>(
     let looked_up_snapshot = running.log.driver().is_some_and(|step_driver| step_driver.setup.is_some());
     running.stopwatch.lap(if looked_up_snapshot { Phase::Snapshot } else { Phase::Image });
 
-    // A snapshot has the link already, or what its set-up has put in the link's place.
-    if snapshot.is_none() {
-        let requested = machine.folders.request_link(&running.directories);
-        requested.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))?;
-    }
-
     let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
     let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
     // The first step must wait if the node has work to do in the started container: making the tool volume writable,
@@ -107,14 +101,8 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
     let network = inputs.network.clone();
     let event = Arc::clone(&inputs.event);
     let service_folders = inputs.containers.service_folders();
-    let git_objects = inputs.visible_mirror().map(|repo| node.mirrors.dir(repo).join("objects"));
 
     let create_files = move || {
-        // The container mounts this folder, and the mirror may not exist yet.
-        if let Some(git_objects) = git_objects {
-            std::fs::create_dir_all(git_objects)?;
-        }
-
         let payload = payload_text(&event);
         let event_json = if payload.is_empty() { "{}" } else { &payload };
         directories.prepare(attempt, fence, &plan, permit, event_json)?;
@@ -134,8 +122,8 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
         .map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
-/// Decides what depends on the image: who owns the job's files, where its workspace is, and which tools it gets. Then
-/// describes the machine in the log.
+/// Decides what depends on the image: who owns the job's files, and where its workspace is. Then describes
+/// the machine in the log.
 async fn adapt_to_image(
     machine: &ContainerMachine,
     running: &mut RunningAttempt,
@@ -152,7 +140,6 @@ async fn adapt_to_image(
     }
     let chosen = machine.folders.choose_place(executor, running, &identity);
     chosen.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))?;
-    job_image::withhold_new_tools(running, &identity).await?;
 
     job_image::describe(executor, running, &identity).await;
     job_image::check_home(executor, running, &identity).await;

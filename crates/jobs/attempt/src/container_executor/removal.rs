@@ -8,7 +8,7 @@ use domain::{AttemptId, Fence};
 use job_context::contexts::environment::WORKSPACE;
 
 use super::ContainerExecutor;
-use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT, WORKSPACE_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::error::EXECUTOR_RETRY_DELAY;
 
 impl ContainerExecutor {
@@ -82,7 +82,7 @@ impl ContainerExecutor {
         for found in &all {
             let is_engine = matches!(found.part, ContainerRole::Engine | ContainerRole::RootlessEngine);
             if is_engine && found.state == ListedState::Running {
-                self.reclaim_engine_files(&found.id).await;
+                self.reclaim_engine_files(attempt, &found.id).await;
             }
             // Deleting an engine's layers takes long, so that waits until the job's result is reported.
             if is_engine && !which(&ContainerRole::Job) {
@@ -108,10 +108,13 @@ impl ContainerExecutor {
 
     /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
     /// them. Call this before the engine is removed.
-    pub(super) async fn reclaim_engine_files(&self, engine: &ContainerId) {
+    pub(super) async fn reclaim_engine_files(&self, attempt: AttemptId, engine: &ContainerId) {
         let Some(sidecars) = self.engine.sidecars() else { return };
+        let directories = AttemptDirectory::new(self.node.attempt_directory(attempt));
+        let workspace = if directories.has_second_paths() { WORKSPACE } else { WORKSPACE_MOUNT };
+
         if let Err(error) =
-            sidecars.reclaim_ownership(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
+            sidecars.reclaim_ownership(engine, &[workspace, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
         {
             tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
         }

@@ -10,7 +10,6 @@ use containers::sidecar::Bytestream;
 use containers::{ContainerExtras, ContainerId, ContainerRole, Error, Mount, SidecarEngine, SidecarSpec};
 use domain::{Blob, NodeName, Outcome, Resources, TrustLevel};
 use futures::TryStreamExt;
-use job_context::contexts::environment::WORKSPACE;
 use job_protocol::docker_wire::{
     ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, LargeLayer, NEW_LAYERS_FILE, Report,
 };
@@ -20,14 +19,14 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 use tokio_util::io::StreamReader;
 use traced::blocking;
 
-use super::ContainerExecutor;
 use super::images::ImageSource;
 use super::job_engine::{copy_images, workflow_job};
 use super::layers::{LayerCache, unchanged_blobs};
 use super::prepared::engine_images::WorkflowJob;
 use super::requests::MAX_ENGINE_TRIES;
+use super::{ContainerExecutor, mounts};
 use crate::attempt_state::{RunningAttempt, container_lease};
-use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::directories::AttemptDirectory;
 use crate::error::EXECUTOR_RETRY_DELAY;
 
 /// The name of the engine's container among the materials of a job.
@@ -70,19 +69,16 @@ impl RootlessEngine {
     pub(super) fn new(executor: &Arc<ContainerExecutor>, running: &RunningAttempt, job: ContainerId) -> Self {
         let directories = running.directories.clone();
         let containers = &running.inputs.containers;
+        // The daemon gets its folders from the job's container.
+        let mut mounts = vec![Mount::writable(directories.engine.clone(), ENGINE_DIRECTORY)];
+        mounts.extend(mounts::for_reclaiming(&directories));
         let spec = SidecarSpec {
             attempt: running.task.attempt,
             fence: running.task.fence,
             part: ContainerRole::RootlessEngine,
             image: String::new(),
             permit: directories.permit.clone(),
-            // The daemon gets its folders from the job's container. These let the node take back what it writes.
-            mounts: vec![
-                Mount::writable(directories.engine.clone(), ENGINE_DIRECTORY),
-                Mount::writable(directories.workspace.clone(), WORKSPACE),
-                Mount::writable(directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT),
-                Mount::writable(directories.temp.clone(), TEMP_MOUNT),
-            ],
+            mounts,
             workdir: None,
             env: running.inputs.network.variables(),
             entrypoint: None,

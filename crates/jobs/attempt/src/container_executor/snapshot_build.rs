@@ -199,9 +199,7 @@ async fn read_trace(
     let directories = running.directories.clone();
     let workspace = running.inputs.workspace.clone();
     let token_variables = token_variables(running).to_vec();
-    let translate =
-        |patterns: &[String]| Vec::from_iter(patterns.iter().map(|one| workspace.translate_paths(one)));
-    let hashed = Vec::from_iter(recording.hashes.iter().map(|hash| translate(&hash.patterns)));
+    let hashed = Vec::from_iter(recording.hashes.iter().map(|hash| hash.patterns.clone()));
     // Without `x-troupe.setup`, the set-up has only known actions.
     let may_have_unknown_actions = running.inputs.spec.setup_steps.is_some();
     let read = move || {

@@ -8,8 +8,7 @@ use cluster_state::JobView;
 use cluster_state::options::REUSE_SETUP;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, JobId, Material, MaterialKind, NewDefault, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
-    Timestamp,
+    CacheEntry, JobId, Material, MaterialKind, RepoId, Reuse, RunId, SetupReport, SnapshotKey, Timestamp,
 };
 use git::Listing;
 use job_context::contexts;
@@ -54,7 +53,7 @@ pub(super) async fn decide(
     machine: &ContainerMachine,
     running: &mut RunningAttempt,
 ) -> Result<Option<String>, AttemptError> {
-    if running.inputs.is_builder && takes_warm_ups(&running.inputs) {
+    if running.inputs.is_builder && running.inputs.event.takes_warm_ups() {
         return Box::pin(check_builder(machine, running)).await.map(|()| None);
     }
     let reuses = running.inputs.repo.as_ref().is_some_and(|(_, repo)| REUSE_SETUP.get(repo));
@@ -123,13 +122,6 @@ pub(super) async fn decide(
     };
     let recorded = running.log.record(ReplayEntry::Setup(Box::new(decision))).await;
     recorded.map(|()| image).map_err(AttemptError::node)
-}
-
-/// Returns whether the job may take the snapshot of a warm-up. An action may have restored a cache of another warm-up
-/// into it, so the rule for those caches applies.
-fn takes_warm_ups(inputs: &JobInputs) -> bool {
-    inputs.event.takes_warm_ups()
-        && (inputs.event.warm_up.is_some() || inputs.edition.has(NewDefault::WarmFirstPushes))
 }
 
 /// Ends the build of a snapshot that nobody needs. The job that has caused a warm-up may have missed only through its own
@@ -245,8 +237,8 @@ pub(super) fn container_facts(machine: &ContainerMachine, running: &RunningAttem
     let mut facts = Facts::default();
     let options = &inputs.containers.extras.options;
     let default_user = executor.engine.preparing().and_then(|engine| engine.default_user());
-    // Snapshots of release 0.3 lack hard links and the order of file times.
-    facts.add("what a snapshot keeps", &"links and times");
+    // No snapshot of an earlier release has this fact. Those of 0.6 have a link or a mount point at `/workspace`.
+    facts.add("the layout of the container", &running.directories.has_second_paths());
     facts.add("the image", &image_id);
     facts.add("the architecture", &std::env::consts::ARCH);
     facts.add("the user", &options.user.as_deref().or(default_user));
@@ -255,10 +247,6 @@ pub(super) fn container_facts(machine: &ContainerMachine, running: &RunningAttem
         "the place of the workspace",
         &(machine.folders.temp_path(), machine.folders.are_in_container()),
     );
-    if machine.folders.are_in_container() {
-        // Snapshots of release 0.5 lack it.
-        facts.add("the link /workspace", &true);
-    }
     facts.add("container.options", options);
     if let Some(hosts) = shortcuts::allowed_hosts(&running.network.rules) {
         facts.add("the allow-list", &hosts);
@@ -322,8 +310,9 @@ impl Lookup<'_> {
             return Err(Miss::Expired);
         }
         let manifest = read_manifest(node, entry).await.map_err(|error| Miss::Unusable(error.into()))?;
-        // Only a warm-up has no number.
-        if manifest.run_number == 0 && !takes_warm_ups(inputs) {
+        // Only a warm-up has no number. An action may have restored a cache of another warm-up into its snapshot, so the
+        // rule for those caches applies.
+        if manifest.run_number == 0 && !inputs.event.takes_warm_ups() {
             return Err(Miss::NoSnapshot);
         }
         manifest.container.check_same(&container_facts(self.machine, self.running, &self.image_id))?;

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{DockerAccess, RepoId, TrustLevel};
+use domain::{RepoId, TrustLevel};
 use git::{Checkout, Remains};
 use safe_fs::{Merged, Passage};
 use storage::caches::Root;
@@ -15,13 +15,12 @@ use super::machine::ContainerMachine;
 use super::prepared::loans::Loan;
 use super::prepared::spare_demands::Recipe;
 use super::prepared::spares::{Again, Spare};
-use super::{mounts, spare_recipes};
+use super::spare_recipes;
 use crate::machine::container_features::PlacedCache;
 use crate::machine::files::CheckoutPlan;
 use crate::machine::step::StepContext;
 
-/// Lets a checkout be renamed into the container. One of the run's own repository also starts from a spare, and shares
-/// the mirror's objects.
+/// Lets a checkout be renamed into the container. One of the run's own repository also starts from a spare.
 pub(super) async fn speed_up_checkout(
     machine: &ContainerMachine,
     step: &StepContext,
@@ -34,11 +33,6 @@ pub(super) async fn speed_up_checkout(
     if checkout.sparse.is_none() {
         checkout.spare = take_checkout(machine, step, repo, &checkout.commit).await;
     }
-    // An image built by the job's Docker engine may contain the workspace, but never the mirror's objects.
-    let has_engine = step.docker == Some(DockerAccess::Rootful) || machine.directories.has_rootless_engine();
-    let shared = step.visible_mirror.filter(|_| !has_engine);
-    let objects = shared.map(|repo| mounts::git_objects(&step.node, repo));
-    checkout.objects_seen_at = objects.map(|mount| machine.executor.path_in_job(&mount.from, &mount.to));
 }
 
 async fn take_checkout(

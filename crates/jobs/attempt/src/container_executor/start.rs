@@ -75,9 +75,7 @@ impl PreparedMachine for PreparedContainer<'_> {
                 running.unless_killed(actions::open_kept_tools(machine)).await?;
             }
             // If the workspace is inside the container, get access to it for the node.
-            if let Some(line) = running.unless_killed(work_link::connect(machine)).await?? {
-                running.log.write_message(0, line).await;
-            }
+            running.unless_killed(work_link::connect(machine)).await??;
             Ok(())
         }
         .boxed()
@@ -133,13 +131,11 @@ impl PreparedContainer<'_> {
         let RunningAttempt { node, task, inputs, directories, .. } = running;
 
         let mut mounts = vec![directories.permit_mount(), directories.event_mount()];
-        let is_workspace_mounted = !self.machine.folders.are_in_container();
-        if is_workspace_mounted {
-            mounts.extend(mounts::temp(self.machine));
-            mounts.extend(mounts::github_workspace(&inputs.workspace, directories));
+        if !self.machine.folders.are_in_container() {
+            mounts.push(mounts::temp(self.machine));
+            mounts.extend(mounts::workspace(&inputs.workspace, directories));
         }
         mounts.extend(inputs.containers.folders.iter().map(|folder| folder.mount(directories)));
-        mounts.extend(inputs.visible_mirror().map(|repo| mounts::git_objects(node, repo)));
         mounts.extend(self.action_mounts.iter().cloned());
         mounts.extend(own_engine.is_some().then(|| mounts::docker_socket(directories)));
 
@@ -153,7 +149,6 @@ impl PreparedContainer<'_> {
             node: node.options.node,
             image: self.snapshot.clone().unwrap_or_else(|| inputs.image.clone()),
             control_dir: directories.control.clone(),
-            workspace: is_workspace_mounted.then(|| directories.workspace.clone()),
             mounts,
             env: inputs.env.clone(),
             resources: inputs.containers.resources,

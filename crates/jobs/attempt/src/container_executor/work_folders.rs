@@ -1,7 +1,6 @@
 //! Where a job's workspace and temporary folder are: among its container's own files, or mounted from the node
 //! (docs/adr/0072).
 
-use std::ffi::CStr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -9,14 +8,13 @@ use std::{fs, io};
 
 use containers::sidecar::ImageIdentity;
 use domain::{DeferredAction, DockerAccess, StepSpec};
-use job_protocol::work_wire::{REQUEST_FILE, TEMP, WORK_FOLDER, WORKSPACE};
-use rustix::fs::{AtFlags, OFlags, symlinkat, unlinkat};
-use rustix::io::Errno;
+use job_protocol::work_wire::{REQUEST_FILE, TEMP, WORK_FOLDER};
+use rustix::fs::OFlags;
 use safe_fs::{Folder, Location};
 use storage::caches::{Paths, Root};
 use storage::snapshots::Tree;
 
-use super::{ContainerExecutor, job_image, mounts, requests};
+use super::{ContainerExecutor, job_image, requests};
 use crate::attempt_state::RunningAttempt;
 use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT};
 use crate::inputs::plan;
@@ -25,10 +23,6 @@ use crate::inputs::plan;
 /// holds the workspace's name.
 const GITHUB_TEMP_FILE: &str = "github-temp";
 const IN_CONTAINER_FILE: &str = "work-in-container";
-/// A file in the staging directory. It exists until the link at [`WORKSPACE`] does, and holds the link's target.
-const LINK_REQUEST_FILE: &str = "workspace-link";
-/// The name of [`WORKSPACE`] in the container's root.
-const LINK_NAME: &CStr = c"workspace";
 
 pub(super) struct WorkFolders {
     pub(super) workspace: Folder,
@@ -55,7 +49,7 @@ impl WorkFolders {
         }
     }
 
-    /// A job that has started keeps its path, even if its repository has switched editions since.
+    /// A job that has started keeps its path, even if an earlier release has chosen it.
     pub(super) fn choose_temp_path(&self, directories: &AttemptDirectory, wants_githubs: bool) {
         self.has_github_temp.get_or_init(|| {
             directories.staging.join(GITHUB_TEMP_FILE).exists()
@@ -85,24 +79,14 @@ impl WorkFolders {
         let name = running.inputs.workspace.github_folder.as_ref();
         let Some(name) = name.filter(|_| self.has_github_temp()) else { return Ok(()) };
         let AttemptDirectory { staging, control, .. } = &running.directories;
-        fs::create_dir_all(staging)?;
         fs::write(staging.join(GITHUB_TEMP_FILE), "")?;
-        if are_shared(running)
-            || has_volume_in_workspace(running, image)
-            || !can_create_folders(executor, running, image)
-        {
+        if are_shared(running) || !can_create_folders(executor, running, image) {
             return Ok(());
         }
         fs::write(staging.join(IN_CONTAINER_FILE), name)?;
         self.in_container.get_or_init(|| name.clone());
         self.release();
         fs::write(control.join(REQUEST_FILE), "")
-    }
-
-    /// Asks [`link_workspace`] for a link, if the folders are the container's own.
-    pub(super) fn request_link(&self, directories: &AttemptDirectory) -> io::Result<()> {
-        let Some(name) = self.in_container.get() else { return Ok(()) };
-        fs::write(directories.staging.join(LINK_REQUEST_FILE), mounts::workspace_path(Some(name)))
     }
 
     /// Reads what [`Self::choose_place`] has decided before a restart.
@@ -194,41 +178,6 @@ impl Drop for WorkFolders {
     fn drop(&mut self) {
         self.release();
     }
-}
-
-/// Makes [`WORKSPACE`] a link to the workspace, once, if that was requested. The node does this because the job's user
-/// may be unable to write to the container's `root`. Returns a line for the job's log. Blocking.
-pub(super) fn link_workspace(
-    directories: &AttemptDirectory,
-    root: Option<&OwnedFd>,
-) -> io::Result<Option<&'static str>> {
-    let request = directories.staging.join(LINK_REQUEST_FILE);
-    let target = match fs::read_to_string(&request) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        read => read?,
-    };
-
-    // Only an empty folder gives way, because jobs of release 0.5 may use what their image has there.
-    let is_free =
-        |root: &&OwnedFd| matches!(unlinkat(root, LINK_NAME, AtFlags::REMOVEDIR), Ok(()) | Err(Errno::NOENT));
-    let root = root.filter(is_free);
-    if let Some(root) = &root {
-        symlinkat(target, root, LINK_NAME)?;
-    }
-
-    fs::remove_file(request)?;
-    Ok(root.is_none().then_some(
-        "/workspace belongs to the image or to a mount, so it does not lead to the workspace; use $GITHUB_WORKSPACE for that",
-    ))
-}
-
-/// Returns whether the engine will mount a volume where the link at [`WORKSPACE`] would be. A mount of the workspace
-/// replaces the image's volume at that very path, but the engine would refuse it beside a tmpfs of the workflow.
-fn has_volume_in_workspace(running: &RunningAttempt, image: &ImageIdentity) -> bool {
-    let of_workflow =
-        running.inputs.containers.extras.mount_points().filter(|path| *path != Path::new(WORKSPACE));
-    let of_image = image.volumes.iter().map(Path::new);
-    of_workflow.chain(of_image).any(|path| path.starts_with(WORKSPACE))
 }
 
 /// Returns whether the node's engine must mount the workspace somewhere else too. It cannot safely do that with a

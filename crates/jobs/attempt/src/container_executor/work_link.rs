@@ -19,7 +19,6 @@ use traced::blocking;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
-use super::work_folders::link_workspace;
 
 /// The init listens within milliseconds of its start, but a job can remove the socket.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,11 +32,10 @@ struct OpenFolders {
     root: Option<OwnedFd>,
 }
 
-/// Connects the machine's folders, if they are in its container. That container must not be paused. Returns a warning
-/// for the job's log.
-pub(super) async fn connect(machine: &ContainerMachine) -> Result<Option<&'static str>, Error> {
+/// Connects the machine's folders, if they are in its container. That container must not be paused.
+pub(super) async fn connect(machine: &ContainerMachine) -> Result<(), Error> {
     if !machine.folders.are_in_container() {
-        return Ok(None);
+        return Ok(());
     }
     let attached = attach(machine).await;
     attached.map_err(|error| Error::Machine { action: "open the job's workspace", why: error.into() })
@@ -53,7 +51,7 @@ pub(super) async fn reconnect(machine: &ContainerMachine) {
     }
 }
 
-async fn attach(machine: &ContainerMachine) -> io::Result<Option<&'static str>> {
+async fn attach(machine: &ContainerMachine) -> io::Result<()> {
     let ended = async {
         tokio::time::sleep(USUAL_WAIT).await;
         machine.wait().await
@@ -64,16 +62,15 @@ async fn attach(machine: &ContainerMachine) -> io::Result<Option<&'static str>> 
         exit = ended => match exit {
             Ok(_) => None,
             // The attempt ends with the engine's error.
-            Err(_) => return Ok(None),
+            Err(_) => return Ok(()),
         },
     };
     let Some(OpenFolders { work, root }) = received else {
-        return copy_from_ended_container(machine).await.map(|()| None);
+        return copy_from_ended_container(machine).await;
     };
     machine.folders.attach(work);
-    let root = root.map(Arc::new);
-    if let Some(root) = &root {
-        machine.folders.root.set_location(Location::Beneath(Arc::clone(root), ".".into()));
+    if let Some(root) = root {
+        machine.folders.root.set_location(Location::Beneath(Arc::new(root), ".".into()));
     }
 
     let directories = machine.directories.clone();
@@ -84,7 +81,7 @@ async fn attach(machine: &ContainerMachine) -> io::Result<Option<&'static str>> 
             // A node that restarts must not copy them again.
             directories.temp.read_dir()?.try_for_each(|entry| safe_fs::remove_tree(&entry?.path()))?;
         }
-        link_workspace(&directories, root.as_deref())
+        Ok(())
     })
     .await
 }

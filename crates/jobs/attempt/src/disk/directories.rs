@@ -16,7 +16,6 @@ use containers::Mount;
 use domain::{AttemptId, Fence};
 use job_protocol::permit::{self, Permit};
 use job_protocol::wire::{Order, TOOLKIT};
-use job_protocol::work_wire::TEMP_DIRECTORY;
 use job_protocol::{docker_wire, trace};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
@@ -29,10 +28,11 @@ use super::trash::Trash;
 
 /// The control directory's path in the container.
 pub(crate) const CONTROL_MOUNT: &str = "/troupe";
-/// Every job finds its temporary files here, and most also at GitHub's path.
+/// The temporary folder of a job without GitHub's paths, such as an ad hoc job, and in the container of an engine.
 pub(crate) const TEMP_MOUNT: &str = "/troupe/temp";
 
-/// The workspace's parent, at a path that does not depend on the repository.
+/// The workspace and its parent in the container of an engine, at paths that do not depend on the repository.
+pub(crate) const WORKSPACE_MOUNT: &str = "/troupe/workspace";
 pub(crate) const WORKSPACE_PARENT_MOUNT: &str = "/troupe/around";
 
 /// The container directory that holds the job's published actions.
@@ -50,6 +50,8 @@ pub(crate) const MACHINE_FILE: &str = "machine";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
 const PAUSE_FILE: &str = "paused";
+/// A file in the staging directory, which release 0.6 did not write. See [`AttemptDirectory::has_second_paths`].
+const SINGLE_PATHS_FILE: &str = "single-paths";
 
 /// An attempt's pause times. Stored where the job cannot write, so that a restarted node can recover them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -98,7 +100,7 @@ impl AttemptDirectory {
             spool: control.join("spool"),
             permit: root.join(permit::FILE),
             event: root.join(EVENT_FILE),
-            temp: root.join(TEMP_DIRECTORY),
+            temp: root.join("temp"),
             control,
             root,
         }
@@ -119,6 +121,11 @@ impl AttemptDirectory {
     /// a symlink.
     pub(crate) fn step_home(&self) -> PathBuf {
         self.staging.join("home")
+    }
+
+    /// Returns whether release 0.6 has prepared the attempt. Its containers then also have the workspace at `/workspace`.
+    pub(crate) fn has_second_paths(&self) -> bool {
+        !self.staging.join(SINGLE_PATHS_FILE).exists()
     }
 
     /// Returns the read-only mount through which the init reads the permit.
@@ -164,11 +171,13 @@ impl AttemptDirectory {
         fs::write(self.control.join(PLAN_FILE), plan)?;
         fs::write(&self.permit, permit.encode())?;
         fs::write(&self.event, payload)?;
+        fs::create_dir(&self.staging)?;
+        File::create(self.staging.join(SINGLE_PATHS_FILE))?;
         // Placeholders for the mounts.
         for name in [permit::FILE, EVENT_FILE] {
             File::create(self.control.join(name))?;
         }
-        for name in [TEMP_DIRECTORY, TOOLKIT, "actions", "runtimes"] {
+        for name in [TOOLKIT, "actions", "runtimes"] {
             fs::create_dir(self.control.join(name))?;
         }
         for name in ["control", WAKEUP_FIFO] {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster_state::ReadPermission;
 use containers::Reachable;
-use domain::{AttemptId, JobSpec, NewDefault, RunId};
+use domain::{AttemptId, JobSpec, RunId};
 use egress::{Route, Trust};
 use job_context::run_api::{RunReadSigns, text_reads_runs};
 use job_services::{Access, ApiRoute};
@@ -26,10 +26,7 @@ const MAX_SCRIPTS: usize = 16;
 
 /// Returns the route for a job that does not ask about runs.
 pub(crate) async fn default_route(node: &NodeServices, layout: &JobLayout, run: RunId) -> ApiRoute {
-    let state = node.replica.view();
-    let may_be_direct = state.repo_of(run).is_some_and(|repo| state.repo_has(repo, NewDefault::ForgeAddress));
-    let url = forge_api_url(&state, run).filter(|_| may_be_direct);
-    drop(state);
+    let url = forge_api_url(&node.replica.view(), run);
     match url {
         None => ApiRoute::Node,
         Some(url) if is_cut_off(node, layout, &url).await => ApiRoute::OnlyNode,
@@ -67,7 +64,7 @@ fn is_opened(reachable: &[Reachable], address: SocketAddr) -> bool {
 }
 
 /// Leads a job that asks about runs through its node. Returns a line for the log if a job does not get the forge's
-/// address, although its edition would give it. `root` is the attempt's directory.
+/// address. `root` is the attempt's directory.
 pub(super) async fn settle(
     node: &NodeServices,
     attempt: AttemptId,

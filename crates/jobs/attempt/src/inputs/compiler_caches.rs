@@ -1,7 +1,7 @@
 //! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
 
 use cluster_state::JobView;
-use domain::{Event, EventKind, JobId, JobSpec, NewDefault, Resource, StepSpec};
+use domain::{Event, EventKind, JobId, JobSpec, Resource, StepSpec};
 
 use crate::shortcuts::{self, Shortcut};
 
@@ -23,10 +23,6 @@ const COMPILERS: [(&str, &[&str]); 10] = [
 /// Returns the value of [`job_protocol::wire::COMPILER_CACHES_VARIABLE`]. None if the job compiles everything.
 pub(super) fn choose(state: &JobView, job: JobId, spec: &JobSpec) -> Option<String> {
     shortcuts::check(state, job, Shortcut::Compilers).ok()?;
-    let repo = state.repo_of(job.run)?;
-    if !state.repo_has(repo, NewDefault::CompilerCaches) {
-        return None;
-    }
     let texts = Vec::from_iter(spec.texts().into_iter().map(|text| text.as_str().to_ascii_lowercase()));
     let is_mentioned = |word: &&str| texts.iter().any(|text| text.contains(word));
     let left = COMPILERS.iter().filter(|(_, own)| !own.iter().any(is_mentioned));

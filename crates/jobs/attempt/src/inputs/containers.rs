@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
-use containers::{ContainerExtras, ContainerRole, Error, Rights, options, shares};
+use containers::{ContainerExtras, ContainerRole, Error, Rights, options};
 use domain::{Container, DockerAccess, RepoId, Resources, Service, VolumeScope, VolumeSet};
 use job_protocol::docker_wire::DEFAULT_SOCKET;
 use workflow::expression::Value;
@@ -97,17 +97,13 @@ impl JobContainers {
         }
         WorkspaceVolume::check_nesting(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
             .map_err(|e| named("services", e))?;
-        let mut engine = has_engine.then(|| JobEngine::new(&mut extras, whole));
-        let resources = match size.is_divided {
-            true => divide_memory(whole, &mut all, engine.as_mut()).map_err(|e| named("services", e))?,
-            false => whole,
-        };
+        let engine = has_engine.then(|| JobEngine::new(&mut extras, whole));
         let credentials = credentials(own);
         let is_on_host = own.image.is_empty();
         Ok(Self {
             extras,
             folders,
-            resources,
+            resources: whole,
             credentials,
             docker: None,
             engine,
@@ -211,23 +207,6 @@ impl LocalPorts {
         };
         container.ports.iter().map(assign_port).collect()
     }
-}
-
-/// Gives each service and the engine a part of the memory. Returns what is left for the job's own container.
-fn divide_memory(
-    whole: Resources,
-    services: &mut [ServiceContainer],
-    engine: Option<&mut JobEngine>,
-) -> Result<Resources, Error> {
-    let mut requested = Vec::from_iter(services.iter().map(|one| one.extras.options.memory));
-    requested.extend(engine.is_some().then_some(None));
-    let (own, parts) = shares::divide_memory(whole, &requested)?;
-    let limits =
-        services.iter_mut().map(|one| &mut one.resources).chain(engine.map(|one| &mut one.resources));
-    for (limit, part) in limits.zip(parts) {
-        *limit = part;
-    }
-    Ok(own)
 }
 
 /// Refuses a `--memory` above the job's own limit, before any service has started.

@@ -30,7 +30,7 @@ impl WorkspaceVolume {
         let mut folders = Vec::new();
         for text in std::mem::take(&mut container.volumes) {
             let found = text.split_once(':').and_then(|(from, rest)| {
-                let from = safe_fs::normalized(Path::new(&workspace.translate_paths(from)));
+                let from = safe_fs::normalized(Path::new(from));
                 Some((from.strip_prefix(&workspace.path).ok()?.to_owned(), rest))
             });
             let Some((path, rest)) = found else {

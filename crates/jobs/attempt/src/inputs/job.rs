@@ -7,8 +7,8 @@ use std::time::Duration;
 use cluster_state::JobView;
 use cluster_state::options::DOCKER;
 use domain::{
-    Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, JobId, JobSpec, Material, MaterialKind,
-    NewDefault, Repo, RepoId, Resource, RunPurpose, TrustLevel, Variables,
+    AttemptId, DockerAccess, Event, JobId, JobSpec, Material, MaterialKind, Repo, RepoId, Resource,
+    RunPurpose, Variables,
 };
 use job_context::contexts::{self, JobFacts, Platform, environment, identity_claims};
 use job_context::job_secrets::SecretError;
@@ -27,7 +27,7 @@ use super::head_checkout::{find_head_ref, without_head_ref};
 use super::network::JobNetwork;
 use super::notices::{excluded_notice, influence_notice, shadow_notice, warm_up_notice};
 use super::tokens::Tokens;
-use super::{compiler_caches, plan, setup};
+use super::{compiler_caches, setup};
 use crate::error::AttemptError;
 use crate::machine::size::JobSize;
 use crate::machine::workspace::{Workspace, github_folder};
@@ -80,8 +80,6 @@ pub(crate) struct JobInputs {
     /// Path of the workflow file.
     workflow_path: Arc<str>,
     pub(crate) layout: JobLayout,
-    /// The repository's edition, or the cluster's for an ad hoc job.
-    pub(crate) edition: Edition,
 }
 
 impl JobInputs {
@@ -140,20 +138,14 @@ impl JobInputs {
         let repo = run.repo.and_then(|id| Some((id, state.repos().get(&id)?.clone())));
 
         let github_folder = github_folder(run, repo.as_ref().map(|(_, repo)| repo));
-        let edition = repo.as_ref().map_or(state.edition(), |(_, repo)| repo.edition());
         if let Some(containers) = machine.containers() {
-            containers.choose_temp_path(github_folder.as_deref(), edition);
+            containers.choose_temp_path(github_folder.as_deref());
         }
         let layout = machine.layout(github_folder.as_deref());
         // A machine of a driver has only one path for the workspace, and none of the features of containers.
         let is_remote = layout.is_remote();
         let github_folder = github_folder.filter(|_| !is_remote);
-        let workspace = Workspace {
-            path: layout.workspace.clone(),
-            temp: layout.temp.clone(),
-            system: layout.system,
-            github_folder,
-        };
+        let workspace = Workspace { path: layout.workspace.clone(), system: layout.system, github_folder };
         let [native_workspace, event_path, temp, tool_cache] =
             [&layout.workspace, &layout.event, &layout.temp, &layout.tool_cache]
                 .map(|path| layout.system.native_path(path));
@@ -161,8 +153,7 @@ impl JobInputs {
         let mut size =
             JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
         size.reserved_cpu_millis = state.cpu_weight_millis(own_attempt.job.run, job);
-        size.is_divided = !edition.has(NewDefault::OneMemoryLimit);
-        let may_borrow = edition.has(NewDefault::IdleMemory) && run.event.may_use(Resource::IdleMemory);
+        let may_borrow = run.event.may_use(Resource::IdleMemory);
         if job.sizing.has_fair_memory && may_borrow && !is_remote {
             size = size.with_idle_memory(capacity);
         }
@@ -255,7 +246,6 @@ impl JobInputs {
             secrets,
             workflow_path: Arc::clone(&run.path),
             layout: layout.clone(),
-            edition,
             spec: Arc::clone(&spec),
         };
         inputs.restriction_notices.extend(tokens.notices);
@@ -279,7 +269,7 @@ impl JobInputs {
         if docker.is_some() && !is_denied {
             remove_socket_volume(&mut container);
         }
-        inputs.network = JobNetwork::new(edition, &services, &temp);
+        inputs.network = JobNetwork::new(&services, &temp);
         inputs.restriction_notices.extend(inputs.network.warning());
         for (name, value) in inputs.network.variables() {
             inputs.env.entry(name).or_insert(value);
@@ -288,7 +278,7 @@ impl JobInputs {
         inputs.containers = JobContainers::new(&container, &services, size, &workspace, volumes, has_engine)?;
         inputs.containers.docker = docker;
         let level = run.event.trust();
-        inputs.containers.grant(containers::Rights::for_run(edition, level));
+        inputs.containers.grant(containers::Rights::for_run(level));
         if is_denied && repo.as_ref().is_some_and(|(_, repo)| DOCKER.get(repo)) {
             inputs
                 .restriction_notices
@@ -321,7 +311,7 @@ impl JobInputs {
         let is_container = machine.containers().is_some_and(|containers| containers.names(slot).is_some());
         let sets_home =
             container.env.iter().chain(&inputs.containers.extras.options.env).any(|(name, _)| name == "HOME");
-        if has_own_image && is_container && edition.has(domain::NewDefault::ContainerHome) {
+        if has_own_image && is_container {
             container.env.push((CONTAINER_PATHS_VARIABLE.to_owned(), "true".to_owned()));
             container.env.extend((!sets_home).then(|| ("HOME".to_owned(), CONTAINER_HOME.to_owned())));
         }
@@ -407,7 +397,7 @@ impl JobInputs {
     }
 
     fn head_ref(&self) -> Option<usize> {
-        find_head_ref(&self.spec, &self.event).filter(|_| self.edition.has(NewDefault::WarmFirstPushes))
+        find_head_ref(&self.spec, &self.event)
     }
 
     /// Returns whether `github.token` has a value.
@@ -469,19 +459,6 @@ impl JobInputs {
             true => self.containers.credentials.clone(),
             false => self.containers.service_credentials(image),
         }
-    }
-
-    /// Returns the repository whose mirror is mounted into the container. Returns `None` if no step can be a
-    /// checkout, or if the run's trust level or edition limits it to the objects that it checks out.
-    pub(crate) fn visible_mirror(&self) -> Option<RepoId> {
-        let checks_out =
-            |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
-        let sees =
-            self.event.privilege() > TrustLevel::Fork && plan::may_have_action(&self.spec.steps, &checks_out);
-        self.repo
-            .as_ref()
-            .filter(|(_, repo)| sees && !repo.edition().has(NewDefault::HiddenMirror))
-            .map(|(id, _)| *id)
     }
 }
 

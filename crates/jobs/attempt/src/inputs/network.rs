@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use domain::{Edition, NewDefault, Service, Variables};
+use domain::{Service, Variables};
 use egress::{Network, network};
 
 /// Files in the job's temporary directory.
@@ -25,16 +25,15 @@ pub(crate) struct JobNetwork {
 
 impl JobNetwork {
     /// `temp` is the path of the temporary directory in the job.
-    pub(super) fn new(edition: Edition, services: &[Service], temp: &str) -> Self {
-        let takes_defaults = edition.has(NewDefault::NetworkInJobs);
+    pub(super) fn new(services: &[Service], temp: &str) -> Self {
         let nearby = Vec::from_iter(services.iter().map(|service| service.name.as_str()));
-        let path = |name| network().private_cas(takes_defaults).map(|_| format!("{temp}/{name}"));
+        let path = |name| network().private_cas().map(|_| format!("{temp}/{name}"));
         let bundle = path(CA_BUNDLE);
         let mut other_variables = bundle.as_deref().map(Network::ca_variables).unwrap_or_default();
-        let of_java = network().java_options(takes_defaults, &nearby, path(JAVA_TRUST_STORE).as_deref());
+        let of_java = network().java_options(&nearby, path(JAVA_TRUST_STORE).as_deref());
         other_variables.extend(path(APT_CONFIG).map(|path| ("APT_CONFIG".to_owned(), path)));
         other_variables.extend(of_java.map(|options| ("JAVA_TOOL_OPTIONS".to_owned(), options)));
-        Self { proxy_variables: network().proxy_variables(takes_defaults, &nearby), bundle, other_variables }
+        Self { proxy_variables: network().proxy_variables(&nearby), bundle, other_variables }
     }
 
     /// Returns the variables for a container that has the job's temporary directory.

@@ -86,8 +86,7 @@ fn write_blob(
 ) -> Result<(Blob, ArchiveSummary), FilesError> {
     let JobFiles { node, machine, layout, .. } = files;
     let reader = machine.archive_reader(FileClock::Machine, Some(stop));
-    let mut archive =
-        Archive::new(node.blobs.begin()?, node.options.cache)?.readable_by(node.replica.view().release());
+    let mut archive = Archive::new(node.blobs.begin()?, node.options.cache)?;
     for (root, base) in
         [(Root::Workspace, layout.workspace.as_str()), (Root::Home, home), (Root::Container, "/")]
     {

@@ -13,7 +13,7 @@ use crate::machine::files::{CheckoutPlan, FilesError};
 use crate::machine::step::StepContext;
 
 impl CheckoutPlan {
-    /// Returns a checkout that shares no objects, and replaces everything at its path.
+    /// Returns a checkout that replaces everything at its path.
     pub(super) fn into_checkout(
         self,
         step: &StepContext,
@@ -23,7 +23,6 @@ impl CheckoutPlan {
         git::Checkout {
             spare: None,
             passage: None,
-            objects_seen_at: None,
             over: None,
             owner: None,
             mirror: self.mirror,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use containers::sidecar::ContainerNames;
 use containers::{ContainerEngine, ContainerRole, Error as MachineError};
-use domain::{Blob, Edition, RepoId};
+use domain::{Blob, RepoId};
 use futures::future::BoxFuture;
 use git::{Checkout, Remains};
 use job_services::{Tree, TreePlace};
@@ -24,7 +24,7 @@ pub(crate) type NameLookup<'a> = Box<dyn Fn(&ContainerRole) -> ContainerNames + 
 pub(crate) trait ContainerFeatures: Send + Sync {
     fn engine(&self) -> Arc<dyn ContainerEngine>;
     /// Call before the job's paths are taken from [`super::Machine::layout`].
-    fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition);
+    fn choose_temp_path(&self, github_folder: Option<&str>);
     /// Returns None if this node runs jobs as plain processes.
     fn names(&self, slot: u16) -> Option<NameLookup<'_>>;
     /// Returns the ids of the job's user, for files that the node writes before the init has started.
@@ -41,8 +41,7 @@ pub(crate) trait ContainerFeatures: Send + Sync {
     /// Removes the container of a step. Call after its result is stored, or the step could run twice.
     fn remove_step(&self, order: u32) -> BoxFuture<'_, Result<(), MachineError>>;
 
-    /// Lets a checkout be renamed into the container. One of the run's own repository also starts from a spare, and
-    /// shares the mirror's objects.
+    /// Lets a checkout be renamed into the container. One of the run's own repository also starts from a spare.
     fn speed_up_checkout<'a>(
         &'a self,
         step: &'a StepContext,

@@ -11,8 +11,6 @@ pub struct JobSize {
     pub reserved_cpu_millis: u32,
     /// Whether the job states no resources, so that the queue's policy decides them.
     pub is_unsized: bool,
-    /// Whether each container has a fixed part of the memory, as before edition 0.5.
-    pub is_divided: bool,
     /// What the job may use beyond its limit, while no other job needs it.
     pub idle_memory_mib: u32,
     /// The bytes to which `--memory` limits the job's own container.
@@ -35,7 +33,6 @@ impl JobSize {
             limits,
             reserved_cpu_millis: job.resources.cpu_millis,
             is_unsized: job.sizing.is_unsized,
-            is_divided: false,
             idle_memory_mib: 0,
             memory_option: None,
         }

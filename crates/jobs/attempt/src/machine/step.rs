@@ -42,8 +42,6 @@ pub(crate) struct StepContext {
     /// The value of `HOME` among the container's variables from the workflow.
     pub(crate) container_home: Option<String>,
     pub(crate) docker: Option<DockerAccess>,
-    /// The repository whose git objects the job may read.
-    pub(crate) visible_mirror: Option<RepoId>,
     /// The number of this step's order to the init. Unique within the attempt.
     pub(crate) order: u32,
     /// The step's environment, including the variables that no step can change.

@@ -70,7 +70,7 @@ pub struct Options {
 pub struct Preparation {
     /// The disk budget for spares.
     pub spares_bytes: u64,
-    /// From edition 0.4 of the cluster, for each of the `slots`.
+    /// For each of the `slots`.
     pub warm_containers: usize,
     pub slots: usize,
 }

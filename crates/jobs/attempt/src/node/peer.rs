@@ -14,7 +14,7 @@ use replication::{HistoryError, IndexError};
 use serde::{Deserialize, Serialize};
 
 /// The token created for one job, or the reason why creating it failed. `None` if this cluster gets no forge
-/// tokens for the repository. Attempts' directories and the links of 0.3's workers have it in this form.
+/// tokens for the repository. Attempts' directories have it in this form.
 pub type ForgeToken = Option<Result<String, String>>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

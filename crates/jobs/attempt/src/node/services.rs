@@ -8,7 +8,7 @@ use cluster_state::JobView;
 use common::tasks::TaskBoard;
 use containers::Device;
 use domain::settings::{ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, PUBLIC_URL};
-use domain::{AttemptId, Event, JobId, Labels, NewDefault, Repo, Resource};
+use domain::{AttemptId, Event, JobId, Labels, Repo, Resource};
 use git::Mirrors;
 use replication::ClusterStorage;
 use runner_image::RunnerImages;
@@ -54,8 +54,7 @@ impl NodeServices {
     /// Returns the image for a job that names none.
     pub(crate) fn image_for_job(&self, state: &JobView, repo: Option<&Repo>, labels: &Labels) -> String {
         let chosen = self.options.chosen_image(state.policy(), repo.map(|repo| &repo.name), labels);
-        let has_runner_image = repo.is_some_and(|repo| repo.edition().has(NewDefault::RunnerImage));
-        let images = self.runner_images.get().filter(|_| has_runner_image);
+        let images = self.runner_images.get().filter(|_| repo.is_some());
         chosen.or_else(|| Some(images?.image_for_labels(labels))).unwrap_or_else(|| BARE_IMAGE.to_owned())
     }
 
@@ -72,7 +71,7 @@ impl NodeServices {
                 .into_iter()
                 .chain([&policy.defaults])
                 .any(|machine| machine.image.is_some());
-        has_slots && !is_chosen && state.edition().has(NewDefault::RunnerImage)
+        has_slots && !is_chosen
     }
 
     pub(crate) fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {

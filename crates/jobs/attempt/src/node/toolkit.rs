@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use cluster_state::JobView;
-use domain::{NewDefault, RunId};
+use domain::RunId;
 use job_context::contexts::urls;
 use job_protocol::wire::TOOLKIT_ADDRESS;
 use job_services::{Access, ApiRoute, Limits};
@@ -33,7 +33,7 @@ pub(crate) fn limits(node: &NodeServices) -> Limits {
 
 /// Returns the URL of the forge's API, if the services can stand in for it in this run's jobs.
 pub(crate) fn forge_api_url(state: &JobView, run: RunId) -> Option<String> {
-    let id = state.repo_of(run).filter(|id| state.repo_has(*id, NewDefault::RunApiInJobs))?;
+    let id = state.repo_of(run)?;
     Some(urls::forge_urls(state.repos().get(&id)?).api).filter(|url| !url.is_empty())
 }
 

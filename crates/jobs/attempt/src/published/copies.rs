@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 
-use domain::{Capability, DownloadKey, KeptDownload, Timestamp};
+use domain::{DownloadKey, KeptDownload, Timestamp};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use git::{ActionCopies, KeptRef, ResolvedRef};
@@ -36,7 +36,7 @@ impl DownloadCopies {
         let is_fresh = |kept: KeptDownload| {
             kept.commit == commit && clock::now().millis_since(kept.confirmed_at) < RENEWAL_MILLIS
         };
-        self.view().release().has(Capability::KeptDownloads) && !self.record(key).is_some_and(is_fresh)
+        !self.record(key).is_some_and(is_fresh)
     }
 
     async fn store(

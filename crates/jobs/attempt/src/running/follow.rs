@@ -355,7 +355,6 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
             job_tokens: inputs.job_tokens(),
             container_home: inputs.env.get("HOME").filter(|home| !home.is_empty()).cloned(),
             docker: inputs.containers.docker.clone(),
-            visible_mirror: inputs.visible_mirror(),
             order: order.number,
             env,
             network_variables: inputs.network.variables(),

@@ -8,7 +8,6 @@ mod keeping;
 mod lack_search;
 mod lookups;
 mod materials;
-mod network_record;
 pub(crate) mod node_steps;
 mod open;
 mod pausing;
@@ -25,7 +24,7 @@ mod token_renewal;
 use std::sync::Arc;
 
 use containers::Error as MachineError;
-use domain::{Annotation, AnnotationLevel, Capability, JobId, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
 use faults::Point;
 use futures::FutureExt;
 use job_context::contexts;
@@ -91,11 +90,6 @@ pub(crate) async fn run(
     }
     if let Some(details) = result.details.as_mut().filter(|_| result.outcome == Outcome::Succeeded) {
         payoffs.record(details, &result.steps);
-    }
-    if let Some(report) = result.details.as_mut().and_then(|details| details.setup.as_mut())
-        && !node.replica.view().release().has(Capability::SnapshotLosses)
-    {
-        *report.lost_millis = 0;
     }
     if let Some(server) = server
         && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use domain::{Artifact, Capability, Outcome};
+use domain::{Artifact, Outcome, StoredNetworkRecord};
+use sha2::{Digest as _, Sha256};
 use storage::artifacts::Selection;
 use traced::blocking;
 
@@ -61,11 +62,10 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
         details.materials = materials::collect(&running).await;
         details.rebuild = materials::rebuild_id(&running);
         *details.resources = super::resource_use::collect(&running, was_oom_killed).await;
-        if running.node.replica.view().release().has(Capability::WarmUps) {
-            *details.layers = *running.layer_use.lock();
-        }
+        *details.layers = *running.layer_use.lock();
         if let Some(record) = network.record {
-            super::network_record::store(&running.node, record, details);
+            let stored = StoredNetworkRecord::pack(record, |text| Sha256::digest(text).into());
+            *details.network = Some(Box::new(stored));
         }
     }
     let RunningAttempt { log, node, task, inputs, .. } = running;
@@ -78,8 +78,7 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
         if let Some(Err(error)) = task.kill.run_until_cancelled(add).await {
             tracing::warn!(attempt = %task.attempt, %error, "cannot search a log for failed tests");
         }
-        let is_searched = node.replica.view().release().has(Capability::SearchedFailures);
-        if let Some(details) = details.as_mut().filter(|_| is_searched) {
+        if let Some(details) = &mut details {
             let read = Box::pin(failure_excerpt::read_output(&node, task.attempt, &inputs.spec, &steps));
             let output = task.kill.run_until_cancelled(read).await.and_then(|output| {
                 output.inspect_err(|error| tracing::warn!(%error, "cannot read the errors of a log")).ok()
@@ -87,17 +86,14 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
             *details.failure = failure_excerpt::excerpt(&tally.texts(), &output.unwrap_or_default());
         }
     }
-    let has_kinds = node.replica.view().release().has(Capability::FailureKinds);
-    if has_kinds && outcome.is_failure() && tally.lists_failures() {
+    if outcome.is_failure() && tally.lists_failures() {
         let compare = Box::pin(test_results::compare_with_change(&mut tally, &node, &inputs));
         has_other_trouble |= task.kill.run_until_cancelled(compare).await != Some(true);
     }
-    let fingerprints = tally.fingerprints(&steps, has_other_trouble).filter(|_| has_kinds);
+    let fingerprints = tally.fingerprints(&steps, has_other_trouble);
     if let Some((details, (mut summary, results))) = details.as_mut().zip(tally.finish()) {
         *summary.fingerprints = fingerprints;
-        *summary.is_partial = lacks_reports
-            && summary.is_from_reports
-            && node.replica.view().release().has(Capability::JobEffects);
+        *summary.is_partial = lacks_reports && summary.is_from_reports;
         details.tests = Some(summary);
         match test_results::store(&node, results).await {
             Ok(file) => stored.push(file),

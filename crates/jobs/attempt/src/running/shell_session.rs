@@ -48,7 +48,7 @@ impl Session {
         let first = tokio::time::timeout(START_TIMEOUT, start).await;
         drop(setup_guard);
         let Ok(first) = first else {
-            let why = "timed out waiting for the job's init; it may be out of processes, or of a release before 0.3";
+            let why = "timed out waiting for the job's init; it may be out of processes";
             return Ok(ShellEvent::Failed(why.to_owned()));
         };
         let mut reply = first?;

@@ -2,7 +2,7 @@
 
 use cluster_state::JobView;
 use cluster_state::options::REUSE_SETUP;
-use domain::{Edition, Event, EventKind, JobId, NewDefault, Resource, TrustLevel, WarmUpWork};
+use domain::{Event, EventKind, JobId, Resource, TrustLevel, WarmUpWork};
 use job_context::contexts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,26 +39,25 @@ pub enum Denial {
     CacheMode,
     #[error("the rerun is fresh")]
     FreshRerun,
-    #[error("jobs with secrets run fresh until all nodes have release 0.5")]
-    UnknownSecrets,
     #[error("the node has restarted during the job")]
     Adopted,
     #[error(transparent)]
     Slower(super::payoff::Loss),
 }
 
-fn runs_fresh(event: EventKind, edition: Edition) -> bool {
-    match event {
-        // By these events, workflows release, deploy, or find out what has changed outside.
-        EventKind::Release | EventKind::Deployment | EventKind::Schedule => true,
-        // These only may do so. Release 0.4 gave them shortcuts, and their time limits may count on that.
-        EventKind::RegistryPackage
-        | EventKind::DeploymentStatus
-        | EventKind::WorkflowDispatch
-        | EventKind::RepositoryDispatch
-        | EventKind::WorkflowRun => edition.has(NewDefault::FreshDispatches),
-        _ => false,
-    }
+/// By these events, workflows may release, deploy, or find out what has changed outside.
+fn runs_fresh(event: EventKind) -> bool {
+    matches!(
+        event,
+        EventKind::Release
+            | EventKind::Deployment
+            | EventKind::Schedule
+            | EventKind::RegistryPackage
+            | EventKind::DeploymentStatus
+            | EventKind::WorkflowDispatch
+            | EventKind::RepositoryDispatch
+            | EventKind::WorkflowRun
+    )
 }
 
 pub(crate) fn check(state: &JobView, job: JobId, shortcut: Shortcut) -> Result<(), Denial> {
@@ -74,7 +73,6 @@ pub(crate) fn check_may_keep(state: &JobView, job: JobId, shortcut: Shortcut) ->
 #[derive(Clone, Copy)]
 pub struct Situation<'a> {
     pub event: &'a Event,
-    pub edition: Edition,
     pub has_reuse_on: bool,
     pub is_side_run: bool,
     pub has_environment: bool,
@@ -90,7 +88,6 @@ impl<'a> Situation<'a> {
         let record = state.jobs().get(&job)?;
         Some(Self {
             event: &run.event,
-            edition: repo.edition(),
             has_reuse_on: REUSE_SETUP.get(repo),
             is_side_run: state.purpose(job.run).is_side_run(),
             has_environment: record.environment.is_some(),
@@ -116,7 +113,7 @@ impl<'a> Situation<'a> {
         Err(match shortcut {
             Shortcut::Setup | Shortcut::Compilers if !self.has_reuse_on => Denial::TurnedOff,
             _ if self.is_side_run && event.warm_up_work() != Some(WarmUpWork::Job) => Denial::SideRun,
-            _ if runs_fresh(event.kind, self.edition) => Denial::Event(event.kind),
+            _ if runs_fresh(event.kind) => Denial::Event(event.kind),
             _ if event.git_ref.starts_with("refs/tags/") => Denial::Tag,
             _ if self.has_environment => Denial::Environment,
             // These keep what a name has stood for, and the job may want what was just published under it.

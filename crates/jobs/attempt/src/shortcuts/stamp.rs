@@ -34,15 +34,15 @@ impl Stamp {
         let identity = if has_identity { run.event.git_ref.as_str() } else { "" };
         // A run in shadow has no identity, and real runs must not get the tools that it has installed.
         let identity = if state.isolates_shadow(&run.event) { "shadow" } else { identity };
-        Self::new(period_start(repo.created_at, began, lifetime), secrets, identity)
+        Ok(Self::new(period_start(repo.created_at, began, lifetime), secrets, identity))
     }
 
-    pub fn new(period_start: i128, secrets: &JobSecrets, identity: &str) -> Result<Self, Denial> {
+    pub fn new(period_start: i128, secrets: &JobSecrets, identity: &str) -> Self {
         let mut hash = Sha256::new_with_prefix(format!("{period_start}\0{identity}\0"));
-        for name in secrets.all().keys() {
-            hash.update(secrets.versions.get(name).ok_or(Denial::UnknownSecrets)?);
+        for version in secrets.all().keys().filter_map(|name| secrets.versions.get(name)) {
+            hash.update(version);
         }
-        Ok(Self(hex::encode(&hash.finalize()[..12])))
+        Self(hex::encode(&hash.finalize()[..12]))
     }
 
     /// Returns the stamp for a job with these rules.

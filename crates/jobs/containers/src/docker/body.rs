@@ -26,13 +26,12 @@ pub(super) fn job_container(
     network: String,
 ) -> Result<ContainerCreateBody, Error> {
     let mut binds = vec![bind(&spec.control_dir, "/troupe", "rw")?, bind(init, INIT, "ro")?];
-    binds.extend(spec.workspace.as_ref().map(|workspace| bind(workspace, "/workspace", "rw")).transpose()?);
     binds.extend(mounts(&spec.mounts)?);
     let mut body = ContainerCreateBody {
         image: Some(spec.image),
         entrypoint: Some(vec![INIT.into()]),
         cmd: Some(vec!["run".into()]),
-        working_dir: Some(if spec.workspace.is_some() { "/workspace" } else { "/" }.into()),
+        working_dir: Some("/".into()),
         env: Some(variables(spec.env.iter(), &spec.extras.options)),
         labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &ContainerRole::Job)),
         host_config: Some(host_config(binds, spec.resources, spec.pids, &network)),

@@ -12,13 +12,12 @@ use super::super::Error;
 pub(super) const INVALID_NAME: &str = "normalizing image";
 
 /// Errors that only the job's image or its resources can cause.
-const JOB_ERRORS: [&str; 12] = [
+const JOB_ERRORS: [&str; 11] = [
     INVALID_NAME,
     "but is not a directory",
     "unable to set memory limit",
     "unable to find user",
     "unable to find group",
-    "/workspace is not a directory",
     "at \"/workspace\": ",
     "executable file not found",
     "exec format error",
@@ -211,7 +210,6 @@ mod tests {
         for (status, error_text) in [
             (500, "unable to find user ghost: no matching entries in passwd file"),
             (400, "unable to find user ghost: no matching entries in passwd file"),
-            (500, "Cannot mkdir: /workspace is not a directory"),
             (400, "Minimum memory limit allowed is 6MB"),
             (400, "invalid reference format: repository name must be lowercase"),
             (500, &format!("{oci}container init was OOM-killed (memory limit too low?)")),

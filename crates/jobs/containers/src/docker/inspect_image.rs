@@ -37,7 +37,6 @@ impl Engine {
             manifest,
             user: config.user.unwrap_or_default(),
             is_runner: config.labels.is_some_and(|labels| labels.contains_key(RUNNER_LABEL)),
-            volumes: config.volumes.unwrap_or_default(),
         })
     }
 

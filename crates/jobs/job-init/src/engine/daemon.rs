@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use job_protocol::docker_wire::{Report, SOCKET};
 
 use super::root::{self, in_engine};
-use super::{Context, checkouts, layers, note};
+use super::{Context, layers, note};
 use crate::docker::http::{self, Response};
 use crate::sys::namespaces::{self, CGROUP, HOST_NAME, IPC, PID, Tree};
 use crate::{relay, sys};
@@ -179,7 +179,6 @@ pub fn run_as_first_process(mut argv: impl Iterator<Item = OsString>) -> io::Res
     // namespace cannot mount it, and has the node's emulators.
     let _mounted = namespaces::mount_new("binfmt_misc", Path::new("/proc/sys/fs/binfmt_misc"), "");
     let mut containerd = start_containerd()?;
-    checkouts::copy_objects();
     while !Path::new(CONTAINERD_SOCKET).exists() {
         if containerd.try_wait()?.is_some() {
             return Ok(1);

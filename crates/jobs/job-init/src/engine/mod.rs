@@ -1,7 +1,6 @@
 //! The first process in the container of a job's Docker engine.
 
 mod builders;
-mod checkouts;
 mod control_groups;
 mod daemon;
 mod dns;

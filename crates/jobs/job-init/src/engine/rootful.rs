@@ -106,8 +106,8 @@ impl router::Engine for Daemon {
 
 fn share_folders() -> io::Result<()> {
     let (mounts, _) = link::receive_mounts()?;
-    // This container has its own mounts of these.
-    let is_wanted = |path: &Path| path != Path::new("/troupe") && path != Path::new("/workspace");
+    // This container has its own mounts there.
+    let is_wanted = |path: &Path| path != Path::new("/troupe");
     for (path, tree) in JobMounts::new(mounts)?.folders(&[], is_wanted)? {
         let attached = fs::create_dir_all(&path).and_then(|()| tree.attach(&path));
         attached.context(&format!("mount the job's {}", path.display()))?;

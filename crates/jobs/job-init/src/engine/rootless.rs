@@ -7,7 +7,6 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufReader, PipeWriter, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -16,7 +15,6 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use job_protocol::docker_wire::{ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, Report};
 use job_protocol::wire::{TOOLKIT, TOOLKIT_ADDRESS};
-use job_protocol::work_wire::WORKSPACE;
 
 use super::builders::Builders;
 use super::daemon::{self, Daemon, DaemonSpec};
@@ -143,10 +141,6 @@ fn set_up(engine: Namespaces, resolver: &Resolver) -> io::Result<SetUp> {
     let subnets = network::connect(&engine, root)?;
     let groups = control_groups::delegate(&mounts, root, engine.root)?;
     let folders = FolderRelay::start(&mounts, engine.root, &groups).context("relay the job's folders")?;
-    // The job chooses the link's target, so the link is created only after the last mount of the job's folders.
-    if let Some(target) = mounts.visit(|| Ok(fs::read_link(WORKSPACE).ok()))? {
-        symlink(target, root::in_engine(WORKSPACE)).context("link the job's workspace")?;
-    }
     root::enter_as_helper().context("switch the root directory")?;
 
     let network = engine.enter()?;
@@ -240,8 +234,7 @@ fn finish(
     let pulls = daemon
         .request("GET", &format!("/events?since=1&until={until}&{}", layers::filter("event", "pull")))?;
     let cache = layers::remove_contexts(&daemon)?;
-    // An image that was pulled by its digest has no name to be saved under.
-    let tags = pulls.texts("ID").into_iter().filter(|name| !name.contains('@')).map(str::to_owned);
+    let tags = pulled_tags(&pulls.body);
     // Kept layers include those of the bases, so a copy from the node would only delay the next engine.
     let bases = cache.bases.iter().filter(|_| restored.is_none()).cloned();
     tags.chain(bases).for_each(|image| report(&Report::Pulled(image)));
@@ -251,4 +244,25 @@ fn finish(
     }
     layers::remove_all_else(&daemon, age)?;
     daemon.shut_down().map(|()| true)
+}
+
+/// Takes the daemon's events about pulls. An image that was pulled by its digest has no name to be saved under.
+fn pulled_tags(events: &str) -> impl Iterator<Item = String> {
+    let events = serde_json::Deserializer::from_str(events).into_iter::<serde_json::Value>();
+    let names =
+        events.map_while(Result::ok).filter_map(|event| event["Actor"]["ID"].as_str().map(str::to_owned));
+    names.filter(|name| !name.contains('@'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_pulls_by_tag_are_reported() {
+        let events = r#"{"id":"alpine:3","Action":"pull","Actor":{"ID":"alpine:3","Attributes":{"ID":"label"}}}
+            {"Action":"pull","Actor":{"ID":"app@sha256:ab"}}
+            {"Action":"pull","Actor":{"ID":"db:1"}}"#;
+        assert_eq!(Vec::from_iter(pulled_tags(events)), ["alpine:3", "db:1"]);
+    }
 }

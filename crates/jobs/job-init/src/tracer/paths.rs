@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use job_protocol::trace::Access;
-use job_protocol::work_wire::WORKSPACE;
 
 /// Linux gives up after this many symbolic links.
 const MAX_LINKS: usize = 40;
@@ -67,12 +66,6 @@ impl Places {
         if path == self.event && access == Access::Read {
             return Some((Access::Event, PathBuf::new()));
         }
-        // Following this link would otherwise count as reading the whole workspace.
-        if path == Path::new(WORKSPACE) && path.is_symlink() {
-            return None;
-        }
-        // A workspace that is a mount is also at `/workspace`.
-        let inside = path.strip_prefix(&self.workspace).or_else(|_| path.strip_prefix(WORKSPACE));
-        Some((access, inside.ok()?.to_owned()))
+        Some((access, path.strip_prefix(&self.workspace).ok()?.to_owned()))
     }
 }

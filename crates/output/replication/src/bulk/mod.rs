@@ -6,7 +6,7 @@ mod client;
 mod server;
 mod worker_links;
 
-use domain::{AttemptId, Blob, Digest, NodeId, ShellId};
+use domain::{AttemptId, Blob, NodeId, ShellId};
 use futures::future::BoxFuture;
 use http::Method;
 use storage::blobs::ByteStream;
@@ -43,10 +43,6 @@ pub trait Peers: Send + Sync + 'static {
 pub enum BulkRequest {
     /// Reads a log that has not been sealed into a blob yet.
     Log(LogRequest),
-    /// Reads a whole blob. Nodes of 0.4 and 0.5 ask for that while their state is at release 0.1.
-    Whole {
-        digest: Digest,
-    },
     Range {
         blob: Blob,
         start: u64,
@@ -57,7 +53,7 @@ pub enum BulkRequest {
         blob: Blob,
         from: NodeId,
     },
-    /// Like `Copy`, for a copy that `from` wants to be rid of. The receiver needs room to spare. Since release 0.5.
+    /// Like `Copy`, for a copy that `from` wants to be rid of. The receiver needs room to spare.
     Move {
         blob: Blob,
         from: NodeId,
@@ -82,7 +78,6 @@ impl BulkRequest {
         let named = |blob: &Blob| format!("{}/{}", hex::encode(blob.digest), blob.size);
         match self {
             Self::Log(request) => request.path(),
-            Self::Whole { digest } => format!("/artifacts/{}", hex::encode(digest)),
             Self::Range { blob, start, end } => format!("/blobs/{}/{start}/{end}", named(blob)),
             Self::Copy { blob, from } => format!("/copies/{}/{from}", named(blob)),
             Self::Move { blob, from } => format!("/moves/{}/{from}", named(blob)),
@@ -95,7 +90,6 @@ impl BulkRequest {
         let blob = |name, size: &str| Some(Blob { digest: digest(name)?, size: size.parse().ok()? });
         let parts: Vec<_> = path.strip_prefix('/')?.split('/').collect();
         Some(match parts[..] {
-            ["artifacts", name] => Self::Whole { digest: digest(name)? },
             ["blobs", name, size, start, end] => {
                 Self::Range { blob: blob(name, size)?, start: start.parse().ok()?, end: end.parse().ok()? }
             }
@@ -118,7 +112,6 @@ mod tests {
     fn wanted_round_trips_through_its_path_and_other_paths_are_refused() {
         let blob = Blob { digest: [0xab; 32], size: 7 };
         for wanted in [
-            BulkRequest::Whole { digest: blob.digest },
             BulkRequest::Range { blob, start: 1, end: u64::MAX },
             BulkRequest::Copy { blob, from: NodeId(9) },
             BulkRequest::Move { blob, from: NodeId(9) },
@@ -130,7 +123,8 @@ mod tests {
             assert_eq!(BulkRequest::parse(&wanted.path()), Some(wanted));
             assert_eq!(BulkRequest::parse(&format!("{}/x", wanted.path())), None);
         }
-        for bad in ["", "/", "/logs", "/artifacts/..", "/artifacts/abcd", "/logs/a/1/0/0", "/etc/passwd"] {
+        for bad in ["", "/", "/logs", "/blobs/../7/0/7", "/blobs/abcd/7/0/7", "/logs/a/1/0/0", "/etc/passwd"]
+        {
             assert_eq!(BulkRequest::parse(bad), None, "{bad:?}");
         }
     }

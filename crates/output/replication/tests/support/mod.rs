@@ -56,7 +56,7 @@ impl Cluster {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [1; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         }));
         (1..=nodes).for_each(|n| cluster.start(n, &change));
         cluster

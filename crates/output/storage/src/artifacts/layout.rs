@@ -8,7 +8,7 @@ use safe_fs::Folder;
 use super::Error;
 
 /// Directories of a container that belong to the kernel or to the node.
-const SYSTEM_DIRECTORIES: [&str; 6] = ["/proc", "/sys", "/dev", "/troupe", "/troupe-init", "/troupe-objects"];
+const SYSTEM_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/troupe", "/troupe-init"];
 
 /// A directory on the node that the job can also access, possibly under a different path.
 #[derive(Debug, Clone)]

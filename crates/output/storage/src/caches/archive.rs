@@ -8,7 +8,6 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use domain::{Capability, Release};
 use rustix::fs::{AtFlags, FileType, OFlags, Stat, fstat, readlinkat, statat};
 use safe_fs::Folder;
 use tar::{Builder, EntryType, Header};
@@ -56,8 +55,6 @@ pub struct Archive<W: Write> {
     tar: Builder<WriteBehind<zstd::Encoder<'static, WriteBehind<W>>>>,
     limits: Limits,
     summary: ArchiveSummary,
-    keeps_all_links: bool,
-    keeps_all_hard_links: bool,
     /// The first name in the archive of each file that has several, by its root, device and inode.
     linked: HashMap<(Root, u64, u64), PathBuf>,
 }
@@ -76,21 +73,8 @@ impl<W: Write + Send + 'static> Archive<W> {
             tar: Builder::new(encoder),
             limits,
             summary: ArchiveSummary::default(),
-            keeps_all_links: true,
-            keeps_all_hard_links: true,
             linked: HashMap::new(),
         })
-    }
-
-    /// Leaves out what nodes of that release would refuse to restore: before 0.5, links out of the workspace. Before
-    /// 0.6, the workspace's hard links become copies.
-    #[must_use]
-    pub fn readable_by(self, release: Release) -> Self {
-        Self {
-            keeps_all_links: release.has(Capability::CacheLinks),
-            keeps_all_hard_links: release.has(Capability::CacheHardLinks),
-            ..self
-        }
     }
 
     pub fn finish(self) -> Result<(ArchiveSummary, W), Error> {
@@ -139,21 +123,13 @@ impl<W: Write + Send + 'static> Archive<W> {
                 let target =
                     readlinkat(entry.directory, entry.name, Vec::new()).map_err(|e| failed(e.into()))?;
                 let target = Path::new(std::ffi::OsStr::from_bytes(target.to_bytes()));
-                self.add_symlink(root, entry.path, header(EntryType::Symlink)?, target)
+                self.add_link(&name, header(EntryType::Symlink)?, target)
             }
             _ => {
                 self.summary.leave_out(entry.path, "it is neither a file, a directory nor a link");
                 Ok(())
             }
         }
-    }
-
-    fn add_symlink(&mut self, root: Root, path: &Path, header: Header, target: &Path) -> Result<(), Error> {
-        if self.keeps_all_links || root != Root::Workspace || link_stays_inside(path, target) {
-            return self.add_link(&Path::new(root.name()).join(path), header, target);
-        }
-        self.summary.leave_out(path, "it is a link out of the workspace");
-        Ok(())
     }
 
     /// Adds the matching files from a tar archive that the container engine exported. `head` is the exported
@@ -198,7 +174,7 @@ impl<W: Write + Send + 'static> Archive<W> {
                 }
                 EntryType::Symlink => {
                     let target = entry.link_name().map_err(failed())?.unwrap_or_default().into_owned();
-                    self.add_symlink(root, &path, header, &target)?;
+                    self.add_link(&name, header, &target)?;
                 }
                 EntryType::Link => {
                     let target = entry.link_name().map_err(failed())?.unwrap_or_default().into_owned();
@@ -224,7 +200,7 @@ impl<W: Write + Send + 'static> Archive<W> {
             return Ok(());
         }
 
-        if found.st_nlink > 1 && (self.keeps_all_hard_links || root != Root::Workspace) {
+        if found.st_nlink > 1 {
             let first = self.linked.entry((root, found.st_dev, found.st_ino)).or_insert_with(|| name.clone());
             if *first != name {
                 let first = first.clone();
@@ -306,18 +282,4 @@ fn sanitized_header(of: &Header, kind: EntryType) -> io::Result<Header> {
     let mut kept = empty_header(kind, of.mode()?, of.uid()?, of.gid()?);
     kept.set_mtime(of.mtime()?);
     Ok(kept)
-}
-
-/// Returns whether a symlink at `path` stays inside its root directory. Examines only the text of `target`.
-fn link_stays_inside(path: &Path, target: &Path) -> bool {
-    let mut depth = path.components().count() as i64 - 1;
-    target.components().all(|part| {
-        depth += match part {
-            Component::Normal(_) => 1,
-            Component::CurDir => 0,
-            Component::ParentDir => -1,
-            Component::RootDir | Component::Prefix(_) => return false,
-        };
-        depth >= 0
-    })
 }

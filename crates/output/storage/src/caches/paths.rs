@@ -12,7 +12,7 @@ use crate::artifacts::globs::{Globs, pattern_lines};
 /// Maximum size of a cache's `path` input.
 const MAX_BYTES: usize = 16 * 1024;
 /// Top-level container directories that cannot be cached, because they belong to the kernel or to the node.
-const SYSTEM_DIRECTORIES: [&str; 6] = ["proc", "sys", "dev", "troupe", "troupe-init", "troupe-objects"];
+const SYSTEM_DIRECTORIES: [&str; 5] = ["proc", "sys", "dev", "troupe", "troupe-init"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Root {

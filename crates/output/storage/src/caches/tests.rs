@@ -56,23 +56,23 @@ fn cached_workspace_files_are_restored_unchanged() -> Result {
         0,
     )?;
     let text = "target\n!**/*.map";
-    let mut archive = Archive::new(Vec::new(), LIMITS)?.readable_by(domain::Release::FOURTH);
+    let mut archive = Archive::new(Vec::new(), LIMITS)?;
     archive.add_folder(Root::Workspace, &safe_fs::Folder::new(from.path()), &paths(text)?)?;
     let (kept, bytes) = archive.finish()?;
-    assert_eq!((kept.entries, kept.bytes, kept.left_out_count), (6, 13, 2), "{kept:?}");
-    assert!(kept.left_out.iter().any(|l| l == "target/out: it is a link out of the workspace"), "{kept:?}");
+    assert_eq!((kept.entries, kept.bytes, kept.left_out_count), (7, 13, 1), "{kept:?}");
     // Existing files in the way are replaced; others stay.
     fs::create_dir_all(to.path().join("target/run/was"))?;
     fs::write(to.path().join("target/mine"), "x")?;
     let (done, container) = restore(&bytes, LIMITS, text, to.path())?;
-    assert_eq!((done.entries, done.bytes), (6, 13));
+    assert_eq!((done.entries, done.bytes), (7, 13));
     assert!(container.iter().all(|byte| *byte == 0), "a tar of nothing");
     let run = fs::metadata(to.path().join("target/run"))?;
     assert_eq!((run.mode() & 0o7777, run.mtime()), (0o755, 1_000_000));
     assert_eq!(fs::read_link(to.path().join("target/link"))?, Path::new("run"));
+    assert_eq!(fs::read_link(to.path().join("target/out"))?, Path::new("/etc/passwd"));
     assert_eq!(fs::read_to_string(to.path().join("target").join(&long).join(&long))?, "deep");
     assert!(to.path().join("target/empty").is_dir() && to.path().join("target/mine").exists());
-    for absent in ["target/out", "target/fifo", "target/skip.map", "other"] {
+    for absent in ["target/fifo", "target/skip.map", "other"] {
         assert!(fs::symlink_metadata(to.path().join(absent)).is_err(), "{absent}");
     }
     Ok(())

@@ -41,16 +41,7 @@ impl Template {
     /// Returns whether containers of the two can stand in for each other.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let [own, other] = [self, other].map(|Self { spec, image_id, inodes }| {
-            (
-                image_id,
-                inodes,
-                &spec.workspace,
-                &spec.mounts,
-                spec.resources,
-                spec.pids,
-                spec.slot,
-                &spec.extras,
-            )
+            (image_id, inodes, &spec.mounts, spec.resources, spec.pids, spec.slot, &spec.extras)
         });
         own == other
     }

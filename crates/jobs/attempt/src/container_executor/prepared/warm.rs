@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use common::tasks::Task;
 use containers::{ContainerEngine, ContainerId, ContainerSpec, Error, FirstProcess, PreparingEngine};
-use domain::{Edition, JobId};
+use domain::JobId;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
@@ -62,9 +62,7 @@ impl WarmContainers {
 
     fn limit(&self) -> usize {
         let preparation = self.node.options.preparation;
-        let counts_per_slot = self.node.replica.view().edition() >= Edition::V0_4;
-        let factor = if counts_per_slot { preparation.slots } else { 1 };
-        (preparation.warm_containers * factor).min(MAX_CONTAINERS)
+        (preparation.warm_containers * preparation.slots).min(MAX_CONTAINERS)
     }
 
     fn recurring(&self, job: JobId) -> Option<RecurringJob> {

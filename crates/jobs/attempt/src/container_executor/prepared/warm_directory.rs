@@ -23,9 +23,7 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct WarmDirectory(AttemptDirectory);
 
 pub(super) fn mount_sources(spec: &mut ContainerSpec) -> impl Iterator<Item = &mut PathBuf> {
-    std::iter::once(&mut spec.control_dir)
-        .chain(&mut spec.workspace)
-        .chain(spec.mounts.iter_mut().map(|mount| &mut mount.from))
+    std::iter::once(&mut spec.control_dir).chain(spec.mounts.iter_mut().map(|mount| &mut mount.from))
 }
 
 impl WarmDirectory {
