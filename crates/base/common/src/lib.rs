@@ -4,6 +4,7 @@ pub mod ansi;
 mod backoff;
 pub mod disk;
 pub mod duration;
+pub mod encoding;
 pub mod error;
 pub mod oom_score;
 pub mod path;

@@ -45,10 +45,7 @@ fn read(path: &Path) -> Result<String, Error> {
         path: path.to_owned(),
         source,
     })?;
-    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
-        return Err(bad_file(path, "is encoded as UTF-16; save it as UTF-8"));
-    }
-    let text = String::from_utf8_lossy(&bytes)
+    let text = common::encoding::decode_lossy(&bytes)
         .replace('\u{feff}', "")
         .replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect())

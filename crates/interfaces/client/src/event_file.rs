@@ -41,7 +41,7 @@ struct File {
 #[doc(hidden)]
 pub enum EventFileError {
     #[error(transparent)]
-    NotText(#[from] input::NotText),
+    NotText(#[from] common::encoding::EncodingError),
     #[error("expected a JSON object: {0}")]
     NotJson(serde_json::Error),
     #[error(transparent)]
@@ -57,7 +57,8 @@ fn kinds() -> impl Iterator<Item = &'static EventKind> {
 
 #[doc(hidden)]
 pub fn parse(bytes: &[u8]) -> Result<EventFile, EventFileError> {
-    let whole: Value = serde_json::from_str(&input::decode_text(bytes)?).map_err(EventFileError::NotJson)?;
+    let text = common::encoding::decode(bytes)?;
+    let whole: Value = serde_json::from_str(&text).map_err(EventFileError::NotJson)?;
     let fields: File = serde_json::from_value(whole.clone()).map_err(EventFileError::Field)?;
     let name = fields.event.clone().unwrap_or_else(|| {
         let default = if fields.pull_request.is_some() { EventKind::PullRequest } else { EventKind::Push };

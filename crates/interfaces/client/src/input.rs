@@ -1,30 +1,13 @@
 //! Reads and decodes the input files given on the command line.
 
+use std::borrow::Cow;
 use std::io::Read;
 use std::path::Path;
 
 use super::Failure;
 use api_model::dto::MAX_SECRET_BYTES;
+use common::encoding;
 use sha2::{Digest as _, Sha256};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("expected UTF-8, or UTF-16 with a byte-order mark")]
-pub struct NotText;
-
-/// Decodes UTF-8, or UTF-16 with a byte-order mark (as PowerShell's `>` writes it). Strips the mark.
-pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
-    let units = |unit: fn([u8; 2]) -> u16| {
-        bytes[2..].chunks(2).map(move |pair| unit([pair[0], *pair.get(1).unwrap_or(&0)]))
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => char::decode_utf16(units(u16::from_le_bytes)).collect::<Result<String, _>>().ok(),
-        [0xfe, 0xff, ..] => char::decode_utf16(units(u16::from_be_bytes)).collect::<Result<String, _>>().ok(),
-        _ => {
-            std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok().map(str::to_owned)
-        }
-    };
-    text.ok_or(NotText)
-}
 
 /// Reads a file, or stdin if the path is `-`.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
@@ -39,7 +22,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 pub fn read_text(path: &Path) -> Result<String, Failure> {
-    decode_text(&read_bytes(path)?).map_err(|why| invalid_file(path, why))
+    encoding::decode(&read_bytes(path)?).map(Cow::into_owned).map_err(|why| invalid_file(path, why))
 }
 
 /// Returns the text itself, or for `@FILE` that of the file.

@@ -7,7 +7,7 @@ use common::text::shorten;
 use serde::de::DeserializeOwned;
 use toml::de::DeTable;
 
-use super::{Failure, input};
+use super::Failure;
 
 /// Stops an endless input. It is well above what nodes take, because a file is longer than its request.
 const MAX_BYTES: u64 = 256 << 20;
@@ -36,14 +36,12 @@ impl TomlFile {
             if file.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
                 return Err(io::Error::other("it is larger than 256 MiB"));
             }
-            input::decode_text(&bytes).map_err(|why| {
+            common::encoding::decode(&bytes).map(|text| Self::new(&text)).map_err(|why| {
                 let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 io::Error::other(format!("line {}: {why}", Self::new(valid).line_at(usize::MAX)))
             })
         };
-        read()
-            .map(|text| Self::new(&text))
-            .map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
+        read().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
     }
 
     pub fn new(text: &str) -> Self {

@@ -16,7 +16,6 @@ mod help;
 mod hidden_input;
 mod hints;
 mod host_file;
-mod input;
 mod job_output;
 mod jq;
 mod labels;
@@ -34,7 +33,6 @@ mod run_head;
 mod run_verdict;
 mod samples;
 mod shell_input;
-mod shell_utf8;
 #[cfg(unix)]
 mod signals;
 mod single_job;

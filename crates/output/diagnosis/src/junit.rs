@@ -4,8 +4,9 @@ mod case;
 mod text;
 
 use std::fmt;
-use std::io::BufRead;
+use std::io::{self, BufRead};
 
+use common::encoding::{EncodingError, TextReader};
 use common::text::{one_line, shorten};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
@@ -46,6 +47,8 @@ pub enum ReportError {
     NotJunit,
     /// Says where and why.
     Damaged(String),
+    /// The tests were read all the same, with U+FFFD in the place of invalid bytes.
+    Encoding(EncodingError),
 }
 
 impl fmt::Display for ReportError {
@@ -55,6 +58,7 @@ impl fmt::Display for ReportError {
                 f.write_str("not a JUnit report: its root is neither <testsuites> nor <testsuite>")
             }
             Self::Damaged(reason) => write!(f, "damaged {reason}"),
+            Self::Encoding(error) => write!(f, "{error}; its texts may lack letters, so write it in UTF-8"),
         }
     }
 }
@@ -72,7 +76,8 @@ pub fn read_junit(
     mask: Mask<'_>,
     take: impl FnMut(TestCase),
 ) -> Result<(), ReportError> {
-    let mut reader = Reader::from_reader(text::without_utf16(input).map_err(|error| damaged(0, error))?);
+    let input = TextReader::new(input, text::declared_encoding).map_err(|error| damaged(0, error))?;
+    let mut reader = Reader::from_reader(input);
     reader.config_mut().expand_empty_elements = true;
     reader.config_mut().allow_dangling_amp = true;
     let mut report = Report {
@@ -87,7 +92,21 @@ pub fn read_junit(
     };
     let result = report.read(&mut reader);
     report.flush();
-    result
+
+    // An unsupported encoding explains any other error. Invalid bytes do not: a cut can go through a character.
+    match (reader.get_ref().error(), result) {
+        (Some(error @ EncodingError::Unsupported { .. }), _) | (Some(error), Ok(())) => {
+            Err(ReportError::Encoding(error.clone()))
+        }
+        (_, result) => result,
+    }
+}
+
+/// Returns whether the start of an XML file has the tag of a suite.
+#[must_use]
+pub fn has_suite(start: &[u8]) -> bool {
+    let text = TextReader::new(start, text::declared_encoding).and_then(io::read_to_string);
+    text.is_ok_and(|text| text.contains("<testsuite"))
 }
 
 fn damaged(offset: u64, reason: impl fmt::Display) -> ReportError {

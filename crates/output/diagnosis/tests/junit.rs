@@ -3,6 +3,7 @@
 use std::io::BufReader;
 
 use diagnosis::TestStatus::{Failed, Flaky, Passed, Skipped};
+use diagnosis::junit::has_suite;
 use diagnosis::{ReportError, TestCase, TestStatus, read_junit};
 
 /// The small buffer splits every tag and character somewhere.
@@ -124,14 +125,82 @@ fn long_failure_is_cut_and_keeps_its_end() {
 }
 
 #[test]
-fn encodings_are_recognised() {
+fn byte_order_mark_decides_the_encoding() {
     let name = "é😀".repeat(100);
     let xml = format!("\u{feff}<testsuite>{}</testsuite>", format!("<testcase name='{name}'/>").repeat(99));
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| Vec::from_iter(xml.encode_utf16().flat_map(to_bytes));
     for bytes in [xml.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
         assert_eq!(read(bytes).0.iter().filter(|case| case.name == name).count(), 99);
     }
-    assert_eq!(read(b"<testsuite><testcase name='caf\xe9'/></testsuite>").0[0].name, "café");
+}
+
+/// A report of two tests. The first has `word` as its name and as its failure.
+fn declaring(encoding: &str, word: &[u8]) -> Vec<u8> {
+    let start = format!("<?xml version='1.0' encoding=\"{encoding}\"?>\n<testsuite><testcase name='");
+    let end = b"]]></failure></testcase><testcase name='next'/></testsuite>";
+    [start.as_bytes(), word, b"'><failure><![CDATA[", word, end].concat()
+}
+
+#[test]
+fn declared_encoding_is_followed() {
+    for (encoding, bytes, word) in [
+        // The second bytes of the last two letters are `\` and `]` in ASCII.
+        ("Shift_JIS", &b"\x83\x65\x83\x58\x83\x67\x95\x5c\x83\x5d"[..], "テスト表ゾ"),
+        ("windows-1251", b"\xf2\xe5\xf1\xf2", "тест"),
+        ("iso-8859-1", b"caf\xe9", "café"),
+        ("GBK", b"\xb2\xe2\xca\xd4", "测试"),
+        ("ISO-2022-JP", b"\x1b$B%F%9%H\x1b(B", "テスト"),
+        ("US-ASCII", "café".as_bytes(), "café"),
+        ("utf-16", "café".as_bytes(), "café"),
+    ] {
+        let report = declaring(encoding, bytes);
+        let (cases, result) = read(&report);
+        assert_eq!(result, Ok(()), "{encoding}");
+        assert_eq!((cases[0].name.as_str(), cases[0].message.as_str()), (word, word), "{encoding}");
+        assert!(has_suite(&report), "{encoding}");
+    }
+}
+
+#[test]
+fn declared_utf16_needs_no_mark_and_a_mark_overrides_the_declaration() {
+    let text = |encoding| String::from_utf8(declaring(encoding, "тест".as_bytes())).unwrap();
+    for report in [
+        text("UTF-16LE").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        text("UTF-16BE").encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        format!("\u{feff}{}", text("UTF-8")).encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        format!("\u{feff}{}", text("windows-1251")).into_bytes(),
+    ] {
+        let (cases, result) = read(&report);
+        assert_eq!((cases[0].name.as_str(), result), ("тест", Ok(())));
+        assert!(has_suite(&report[..report.len() - 9]));
+    }
+    assert!(!has_suite(b"<?xml version='1.0'?><project/>"));
+}
+
+#[test]
+fn unreadable_letters_are_reported_and_lose_no_test() {
+    for (report, cause) in [
+        (declaring("UTF-8", b"caf\xe9"), "expected UTF-8, but found invalid bytes"),
+        (declaring("US-ASCII", b"caf\xe9"), "expected UTF-8, but found invalid bytes"),
+        (declaring("Shift_JIS", b"caf\xff"), "expected Shift_JIS, but found invalid bytes"),
+        (declaring("IBM437", b"caf\x82"), "the encoding \"IBM437\" is not supported"),
+        (declaring("ISO-2022-KR", b"caf\xe9"), "the encoding \"ISO-2022-KR\" is not supported"),
+    ] {
+        let (cases, result) = read(&report);
+        let error = result.unwrap_err().to_string();
+        assert!(error.starts_with(cause), "{error}");
+        assert_eq!(statuses(&cases), [Failed, Passed], "{cause}");
+        assert_eq!(cases[0].name, "caf\u{fffd}", "{cause}");
+        assert!(has_suite(&report), "{cause}");
+    }
+}
+
+#[test]
+fn secret_in_a_declared_encoding_is_masked() {
+    let report = declaring("windows-1251", b"\xf2\xe5\xf1\xf2");
+    let mut names = Vec::new();
+    read_junit(&report[..], &|text| text.replace("тест", "***"), |case| names.push(case.name)).unwrap();
+    assert_eq!(names, ["***", "next"]);
 }
 
 #[test]

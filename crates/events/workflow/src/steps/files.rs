@@ -1,6 +1,8 @@
 //! Parses what a step writes to `GITHUB_OUTPUT`, `GITHUB_ENV`, `GITHUB_STATE` and `GITHUB_PATH`. Rules:
 //! GitHub, "Environment files"; actions/runner `src/Runner.Worker/FileCommandManager.cs`.
 
+use common::encoding::decode_lossy;
+
 /// A malformed line of an environment file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {number}: {problem}: {start:?}")]
@@ -32,8 +34,7 @@ pub fn last_value(file: &[u8], name: &str) -> Option<String> {
 
 /// Parses `NAME=value` lines and multi-line `NAME<<DELIMITER` blocks. Returns the pairs in file order.
 pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineError> {
-    let text = String::from_utf8_lossy(bytes);
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let text = decode_lossy(bytes);
     // A carriage return is part of the value. Only files of Windows have lost theirs.
     let mut lines = text.split('\n').enumerate();
     let mut found = Vec::new();
@@ -76,20 +77,13 @@ pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineErr
 
 /// Converts a file of Windows to UTF-8 with line feeds. Windows PowerShell writes UTF-16 with a byte order mark.
 pub(super) fn from_windows(bytes: &[u8]) -> Vec<u8> {
-    let text = match bytes.strip_prefix(&[0xFF, 0xFE]) {
-        Some(rest) => {
-            let units = rest.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
-            String::from_utf16_lossy(&Vec::from_iter(units))
-        }
-        None => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    text.replace("\r\n", "\n").into_bytes()
+    decode_lossy(bytes).replace("\r\n", "\n").into_bytes()
 }
 
 /// Parses the contents of `GITHUB_PATH`: one directory per line.
 pub(super) fn parse_paths(bytes: &[u8]) -> Vec<String> {
-    let text = String::from_utf8_lossy(bytes);
-    text.lines()
+    decode_lossy(bytes)
+        .lines()
         .map(|line| line.trim_start_matches('\u{feff}'))
         .filter(|line| !line.is_empty())
         .map(str::to_owned)
@@ -123,5 +117,16 @@ mod tests {
             assert!(why.contains(word), "{bad:?}: {why}");
         }
         assert_eq!(parse_paths(b"/a b\n\n/c\n"), ["/a b", "/c"]);
+    }
+
+    #[test]
+    fn environment_files_follow_their_byte_order_mark() {
+        let text = "\u{feff}a=é\r\n";
+        let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for file in [text.as_bytes().to_vec(), little, big] {
+            assert_eq!(from_windows(&file), "a=é\n".as_bytes());
+            assert_eq!(last_value(&file, "a").as_deref(), Some("é\r"));
+        }
     }
 }

@@ -18,7 +18,7 @@ use reqwest::{Certificate, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Failure, confirm_removal, input, output};
+use super::{Failure, confirm_removal, output};
 use api_model::operations::probes::Health;
 use api_model::{Code, KEEP_HEADER, KEEP_PROTECTIONS, Operation, Problem};
 pub use reply::Reply;
@@ -355,7 +355,7 @@ enum CaCertError {
     #[error(transparent)]
     Unreadable(#[from] std::io::Error),
     #[error(transparent)]
-    NotText(#[from] input::NotText),
+    NotText(#[from] common::encoding::EncodingError),
     #[error("it has no certificate in PEM format")]
     Empty,
     #[error("{}", root_cause(.0))]
@@ -363,7 +363,8 @@ enum CaCertError {
 }
 
 fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Client, CaCertError> {
-    let pem = input::decode_text(&std::fs::read(ca)?)?;
+    let bytes = std::fs::read(ca)?;
+    let pem = common::encoding::decode(&bytes)?;
     let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(CaCertError::Tls)?;
     if certificates.is_empty() {
         return Err(CaCertError::Empty);

@@ -3,6 +3,7 @@
 //! Only for terminals: files and pipes get every byte unchanged.
 
 use common::ansi::{Scanner, Token};
+use common::encoding::Utf8Pieces;
 
 use super::super::table::is_terminal_control;
 
@@ -13,8 +14,7 @@ const MAX_COLOUR_PARAMS_BYTES: usize = 64;
 #[derive(Debug)]
 pub struct TerminalFilter {
     scanner: Scanner,
-    /// The bytes of an incomplete UTF-8 character at the end of the previous chunk.
-    partial: Vec<u8>,
+    decoder: Utf8Pieces,
     coloured: bool,
     /// True while the last line has no newline.
     open: bool,
@@ -22,31 +22,17 @@ pub struct TerminalFilter {
 
 impl Default for TerminalFilter {
     fn default() -> Self {
-        let (partial, coloured, open) = Default::default();
-        Self { scanner: Scanner::for_terminal(), partial, coloured, open }
+        let (decoder, coloured, open) = Default::default();
+        Self { scanner: Scanner::for_terminal(), decoder, coloured, open }
     }
 }
 
 impl TerminalFilter {
     /// Filters the next chunk of output and returns the text to print.
     pub fn push(&mut self, bytes: &[u8]) -> String {
-        self.partial.extend_from_slice(bytes);
-        let bytes = std::mem::take(&mut self.partial);
         let mut out = String::with_capacity(bytes.len());
-        for chunk in bytes.utf8_chunks() {
-            chunk.valid().chars().for_each(|c| self.push_char(c, &mut out));
-            let bad = chunk.invalid();
-            if bad.is_empty() {
-                continue;
-            }
-            // Invalid bytes at the end of the input may be the start of a character that the next chunk
-            // completes.
-            let at_end = bad.as_ptr_range().end == bytes.as_ptr_range().end;
-            if at_end && std::str::from_utf8(bad).is_err_and(|error| error.error_len().is_none()) {
-                self.partial = bad.to_vec();
-            } else {
-                self.push_char('\u{fffd}', &mut out);
-            }
+        for c in self.decoder.push(bytes).chars() {
+            self.push_char(c, &mut out);
         }
         out
     }
@@ -54,8 +40,8 @@ impl TerminalFilter {
     /// Returns the text to print after the last chunk: a colour reset and a final newline, where needed.
     pub fn end(&mut self) -> String {
         let mut out = String::new();
-        if !std::mem::take(&mut self.partial).is_empty() {
-            self.push_char('\u{fffd}', &mut out);
+        for c in std::mem::take(&mut self.decoder).finish().chars() {
+            self.push_char(c, &mut out);
         }
         self.scanner = Scanner::for_terminal();
         if std::mem::take(&mut self.coloured) {

@@ -1,7 +1,6 @@
 //! `troupe shell` and `troupe job release`: enter a running job, and let a kept one finish.
 
 pub(crate) mod input;
-pub(crate) mod utf8;
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -141,7 +140,7 @@ impl Events {
     async fn print_until_exit(&mut self) -> Result<u8, Failure> {
         // A console of Windows refuses bytes that are not UTF-8, which would end the shell.
         let mut repairs = [std::io::stdout().is_terminal(), std::io::stderr().is_terminal()]
-            .map(|is_terminal| (cfg!(windows) && is_terminal).then(utf8::Repair::default));
+            .map(|is_terminal| (cfg!(windows) && is_terminal).then(common::encoding::Utf8Pieces::default));
         loop {
             let (data, is_error) = match self.next().await? {
                 ShellEventView::Opened { .. } => continue,

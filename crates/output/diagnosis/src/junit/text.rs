@@ -1,8 +1,8 @@
-//! Turns the bytes of a report into text, whatever a tool has written.
+//! Makes the texts of a report plain and short, whatever a tool has written.
 
-use std::io::{self, BufRead, BufReader, Read};
-
+use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
+use quick_xml::events::Event;
 
 /// Of a long text, this many bytes are kept from its start, and at least as many from its end.
 const KEPT_BYTES: usize = 16 << 10;
@@ -30,10 +30,11 @@ impl Excerpt {
 
     pub(super) fn text(&self) -> String {
         if !self.has_gap {
-            return plain(&decode(&[&self.start[..], &self.end].concat()));
+            return plain(&String::from_utf8_lossy(&[&self.start[..], &self.end].concat()));
         }
         let end = self.end.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
-        plain(&decode(&[without_cut_line(&self.start), "\n…\n".as_bytes(), end].concat()))
+        let parts = [without_cut_line(&self.start), "\n…\n".as_bytes(), end];
+        plain(&String::from_utf8_lossy(&parts.concat()))
     }
 }
 
@@ -45,7 +46,7 @@ fn without_cut_line(cut: &[u8]) -> &[u8] {
 
 /// Decodes the start of an attribute's value.
 pub(super) fn attribute_value(raw: &[u8]) -> String {
-    let text = decode(&raw[..raw.len().min(KEPT_BYTES)]);
+    let text = String::from_utf8_lossy(&raw[..raw.len().min(KEPT_BYTES)]);
     let mut parts = text.split('&');
     let mut value = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -67,16 +68,6 @@ pub(super) fn reference(name: &str) -> Option<char> {
     char::from_u32(code.ok()?)
 }
 
-/// Reads UTF-8, and takes other bytes for Latin-1. The encoding that a report declares is often wrong.
-fn decode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().copied().map(char::from));
-    }
-    text
-}
-
 /// Removes escape sequences, and control characters other than tabs and newlines.
 fn plain(text: &str) -> String {
     let mut text = text.to_owned();
@@ -88,42 +79,17 @@ fn plain(text: &str) -> String {
     text
 }
 
-/// Converts UTF-16, which tools on Windows write. Other input passes unchanged.
-pub(super) fn without_utf16<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
-    let mut start = Vec::new();
-    input.by_ref().take(3).read_to_end(&mut start)?;
-    let (unit, mark): (Option<ToUnit>, usize) = match start[..] {
-        [0xff, 0xfe, ..] => (Some(u16::from_le_bytes), 2),
-        [0xfe, 0xff, ..] => (Some(u16::from_be_bytes), 2),
-        [b'<', 0, ..] => (Some(u16::from_le_bytes), 0),
-        [0, b'<', ..] => (Some(u16::from_be_bytes), 0),
-        [0xef, 0xbb, 0xbf] => (None, 3),
-        _ => (None, 0),
-    };
-    let input = io::Cursor::new(start.split_off(mark)).chain(input);
-    Ok(match unit {
-        Some(unit) => Box::new(BufReader::new(Utf16 { input, unit })),
-        None => Box::new(input),
-    })
-}
-
-type ToUnit = fn([u8; 2]) -> u16;
-
-struct Utf16<R> {
-    input: R,
-    unit: ToUnit,
-}
-
-impl<R: Read> Read for Utf16<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // A unit becomes at most three bytes. One more unit may be needed to complete a pair.
-        let units = (buffer.len() / 3).saturating_sub(1);
-        let mut bytes = Vec::new();
-        self.input.by_ref().take(2 * units as u64).read_to_end(&mut bytes)?;
-        if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
-            self.input.by_ref().take(2).read_to_end(&mut bytes)?;
-        }
-        let units = Vec::from_iter(bytes.as_chunks().0.iter().copied().map(self.unit));
-        String::from_utf16_lossy(&units).as_bytes().read(buffer)
+/// Returns the encoding that the XML declaration at the start of a report names.
+pub(super) fn declared_encoding(start: &[u8]) -> Option<String> {
+    // The form of the declaration itself gives the byte order: XML 1.0, appendix F.
+    match start {
+        [b'<', 0, b'?', 0, ..] => return Some("UTF-16LE".to_owned()),
+        [0, b'<', 0, b'?', ..] => return Some("UTF-16BE".to_owned()),
+        _ => {}
     }
+
+    let mut reader = Reader::from_reader(start.trim_ascii_start());
+    let Ok(Event::Decl(declaration)) = reader.read_event() else { return None };
+    let label = declaration.encoding()?.ok()?;
+    Some(String::from_utf8_lossy(&label).into_owned())
 }

@@ -109,7 +109,5 @@ fn is_new_report(view: &JobFileSystem, path: &Path, start: Timestamp) -> io::Res
     }
     let mut head = Vec::new();
     file.take(HEAD_BYTES).read_to_end(&mut head)?;
-    // This makes UTF-16 readable enough.
-    head.retain(|byte| *byte != 0);
-    Ok(String::from_utf8_lossy(&head).contains("<testsuite"))
+    Ok(diagnosis::junit::has_suite(&head))
 }
