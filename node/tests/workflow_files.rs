@@ -112,8 +112,8 @@ jobs:
     team.push(MAIN)
         .await
         .is("protected_ref", "failed")
-        .says(0, r#"{"version":1,"subjects":[]}"#)
-        .says(0, &format!(r#"[{{"name":"app","digest":"sha256:{digest}","kind":"file"}}]"#))
+        .says(0, r#"{"subjects":[],"version":1}"#)
+        .says(0, &format!(r#"[{{"digest":"sha256:{digest}","kind":"file","name":"app"}}]"#))
         .says(0, "GITHUB_ARTIFACTS: line 1: this name is already declared");
     team.node.stop().await;
 }
@@ -146,7 +146,7 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn earlier_edition_reads_the_mirror_and_takes_own_actions_from_the_workspace() {
+async fn job_cannot_read_the_mirror_and_takes_own_actions_from_its_commit() {
     let workflow = "on: push\njobs:\n  a:\n    runs-on: linux\n    steps:
       - uses: actions/checkout@v4
       - run: echo of the workspace >NOTE; git cat-file -t $(cat parent) >type || echo hidden >type; echo parent=$(cat type)
@@ -156,8 +156,5 @@ async fn earlier_edition_reads_the_mirror_and_takes_own_actions_from_the_workspa
     let parent = team.git.commit("NOTE", "of the commit").unwrap();
     team.git.commit("parent", &parent).unwrap();
     team.push(MAIN).await.says(0, "parent=hidden").says(0, "of the commit");
-    team.set("edition upgrade team/demo --to 0.4 --yes").await;
-    team.git.commit("more", "").unwrap();
-    team.push(MAIN).await.says(0, "parent=commit").says(0, "of the workspace");
     team.node.stop().await;
 }

@@ -14,6 +14,8 @@ pub mod permit;
 pub mod selinux;
 pub mod shell;
 #[cfg(unix)]
+pub mod tar;
+#[cfg(unix)]
 pub mod trace;
 pub mod usage;
 pub mod wire;

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::{fmt, io};
 
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::sys;
@@ -79,30 +80,23 @@ impl DeclaredArtifacts {
     }
 
     pub fn to_json(&self) -> String {
-        let subject = |Artifact { name, digest, kind }: &Artifact| {
-            let name = String::from_iter(name.chars().map(escape));
-            format!(r#"{{"name":"{name}","digest":"{digest}","kind":"{kind}"}}"#)
-        };
-        format!(r#"{{"version":1,"subjects":[{}]}}"#, Vec::from_iter(self.0.values().map(subject)).join(","))
+        let mut subjects = Vec::new();
+        for Artifact { name, digest, kind } in self.0.values() {
+            subjects.push(json!({ "name": name, "digest": digest, "kind": kind }));
+        }
+        json!({ "version": 1, "subjects": subjects }).to_string()
     }
 }
 
-fn escape(character: char) -> String {
-    match character {
-        '"' | '\\' => format!("\\{character}"),
-        ..' ' => format!("\\u{:04x}", u32::from(character)),
-        _ => character.to_string(),
-    }
-}
-
-/// Windows PowerShell writes UTF-16 with a byte order mark.
+/// Follows a byte-order mark, because Windows PowerShell writes UTF-16. The init cannot use `common::encoding`, whose
+/// library needs procedural macros (docs/adr/0082).
 fn decode(bytes: &[u8]) -> String {
-    match bytes.strip_prefix(&[0xFF, 0xFE]) {
-        Some(rest) => String::from_utf16_lossy(&Vec::from_iter(
-            rest.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit)),
-        )),
-        None => String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned(),
-    }
+    let units: Vec<u16> = match bytes.as_chunks().0 {
+        [[0xff, 0xfe], rest @ ..] => rest.iter().copied().map(u16::from_le_bytes).collect(),
+        [[0xfe, 0xff], rest @ ..] => rest.iter().copied().map(u16::from_be_bytes).collect(),
+        _ => return String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned(),
+    };
+    String::from_utf16_lossy(&units)
 }
 
 fn read_line(line: &str, workspace: &Path) -> Result<Artifact, Problem> {
@@ -157,13 +151,21 @@ mod tests {
     }
 
     #[test]
+    fn file_may_be_utf16_in_either_byte_order() {
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes = Vec::from_iter("\u{feff}out/é𝄞".encode_utf16().flat_map(to_bytes));
+            assert_eq!(decode(&bytes), "out/é𝄞");
+        }
+    }
+
+    #[test]
     fn wrong_line_is_named_and_adds_nothing() {
         let workspace = tempfile::tempdir().unwrap();
         let image = |name: &str, digit: &str| format!("{name}@sha256:{}\r\n", digit.repeat(64));
         let mut declared = DeclaredArtifacts::default();
         let twice = format!("\u{feff}# images\n\n{}OCI://{}", image("a\"b", "A"), image("a\"b", "a"));
         declared.add(Some(twice.as_bytes()), workspace.path()).unwrap();
-        let subject = format!(r#"{{"name":"a\"b","digest":"sha256:{}","kind":"oci"}}"#, "a".repeat(64));
+        let subject = format!(r#"{{"digest":"sha256:{}","kind":"oci","name":"a\"b"}}"#, "a".repeat(64));
         for (text, words) in [
             (image("a\"b", "b"), "line 1: this name is already"),
             (image("new", "b") + "name=x", "line 2: expected"),
@@ -174,7 +176,7 @@ mod tests {
         ] {
             let error = declared.add(Some(text.as_bytes()), workspace.path()).unwrap_err().to_string();
             assert!(error.contains(words), "{text}: {error}");
-            assert_eq!(declared.to_json(), format!(r#"{{"version":1,"subjects":[{subject}]}}"#));
+            assert_eq!(declared.to_json(), format!(r#"{{"subjects":[{subject}],"version":1}}"#));
         }
         let many = String::from_iter((0..MAX_ARTIFACTS).map(|number| image(&number.to_string(), "c")));
         let error = declared.add(Some(many.as_bytes()), workspace.path());

@@ -7,9 +7,10 @@ use std::path::{Component, Path, PathBuf};
 use std::thread;
 use std::time::SystemTime;
 
+use job_protocol::tar::{self, Entry};
+
 use super::build_cache::{BuildCache, warn};
 use super::lent_trees::{self, Tree};
-use crate::docker::tar::{self, Entry};
 
 /// The node shares the objects in this folder only between runs of one job, and gives none to a fork.
 pub(super) const FOLDER: &str = "troupe-downloads";

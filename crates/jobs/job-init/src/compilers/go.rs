@@ -12,6 +12,7 @@ use std::sync::{Mutex, Once, PoisonError, mpsc};
 use std::thread;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
 
 use super::build_cache::{BuildCache, warn};
 use super::step::{MODE_VARIABLE, Step, may_save};
@@ -65,7 +66,7 @@ pub fn serve(temp: &Path) -> io::Result<()> {
     let create = |parent: &Path| fs::create_dir_all(parent.join(&name)).map(|()| Store(parent.join(&name)));
     // After `sudo -u`, the job's directory may be closed to this user.
     let store = create(temp).or_else(|_| create(&std::env::temp_dir()))?;
-    answer(0, r#","KnownCommands":["get","put","close"]"#)?;
+    answer(0, json!({ "KnownCommands": ["get", "put", "close"] }))?;
     let (tasks, queue) = mpsc::channel();
     let queue = Mutex::new(queue);
     let close = thread::scope(|scope| {
@@ -75,7 +76,7 @@ pub fn serve(temp: &Path) -> io::Result<()> {
         read_requests(&store, tasks)
     })?;
     // Go ends this program after the answer, so it waits for the uploads.
-    close.map_or(Ok(()), |request| answer(request, ""))
+    close.map_or(Ok(()), |request| answer(request, json!({})))
 }
 
 /// Returns the number of the request to close, if one came.
@@ -88,16 +89,22 @@ fn read_requests(store: &Store, tasks: mpsc::Sender<Task>) -> io::Result<Option<
         if input.read_line(&mut line)? == 0 {
             return Ok(None);
         }
-        let number = |name| field(&line, name).parse::<u64>().unwrap_or(0);
-        let request = number("ID");
-        let action = field(&line, "ActionID").to_owned();
-        let task = match field(&line, "Command") {
+        // An empty line follows each request.
+        if line.trim().is_empty() {
+            continue;
+        }
+
+        let fields: Value = serde_json::from_str(&line)?;
+        let request = fields["ID"].as_u64().unwrap_or(0);
+        let action = fields["ActionID"].as_str().unwrap_or_default().to_owned();
+        let task = match fields["Command"].as_str().unwrap_or_default() {
             "close" => return Ok(Some(request)),
             "get" => Task::Get { request, action },
             "put" => {
-                let output = field(&line, "OutputID").to_owned();
-                let is_kept = store.receive(&action, &output, number("BodySize"), &mut input)?;
-                answer(request, &format!(r#","DiskPath":{:?}"#, store.output_path(&output)))?;
+                let output = fields["OutputID"].as_str().unwrap_or_default().to_owned();
+                let size = fields["BodySize"].as_u64().unwrap_or(0);
+                let is_kept = store.receive(&action, &output, size, &mut input)?;
+                answer(request, json!({ "DiskPath": store.output_path(&output).to_string_lossy() }))?;
                 if !is_kept || !may_save {
                     continue;
                 }
@@ -116,7 +123,7 @@ fn work(store: &Store, queue: &Mutex<mpsc::Receiver<Task>>) {
         match task {
             Task::Get { request, action } => {
                 let found = store.describe(&action).or_else(|_| store.download(&action, &mut cache));
-                let _go_has_ended = answer(request, found.as_deref().unwrap_or(r#","Miss":true"#));
+                let _go_has_ended = answer(request, found.unwrap_or_else(|_| json!({ "Miss": true })));
             }
             Task::Upload { action, output } => {
                 if let Err(error) = upload(&action, &output, &store.output_path(&output), &mut cache) {
@@ -156,10 +163,10 @@ impl Store {
     }
 
     /// Returns the fields of the answer for a hit.
-    fn describe(&self, action: &str) -> io::Result<String> {
+    fn describe(&self, action: &str) -> io::Result<Value> {
         let output = fs::read_link(self.action_path(action))?.to_string_lossy().into_owned();
         let path = self.output_path(&output);
-        Ok(format!(r#","OutputID":"{output}","Size":{},"DiskPath":{path:?}"#, path.metadata()?.len()))
+        Ok(json!({ "OutputID": output, "Size": path.metadata()?.len(), "DiskPath": path.to_string_lossy() }))
     }
 
     /// Stores the output that follows a request. Returns whether later requests may find it.
@@ -184,7 +191,7 @@ impl Store {
         Ok(is_test_log != Some(true) && self.link(action, output).is_ok())
     }
 
-    fn download(&self, action: &str, cache: &mut BuildCache) -> io::Result<String> {
+    fn download(&self, action: &str, cache: &mut BuildCache) -> io::Result<Value> {
         let draft = self.draft_path();
         let mut object = Download { line: Vec::new(), path: &draft, file: None };
         if !cache.get(&object_name(action), &mut object) {
@@ -285,12 +292,7 @@ fn object_name(action: &str) -> String {
     format!("{}/go/{}", super::COMPILED, file_name(action))
 }
 
-/// Returns a field of a request, or an empty text. Its values are numbers, names and base64, which need no escapes.
-fn field<'a>(line: &'a str, name: &str) -> &'a str {
-    let after = line.split_once(&format!("\"{name}\":")).map_or("", |(_, after)| after);
-    after.split([',', '}']).next().unwrap_or_default().trim_matches('"')
-}
-
-fn answer(request: u64, fields: &str) -> io::Result<()> {
-    io::stdout().lock().write_all(format!("{{\"ID\":{request}{fields}}}\n").as_bytes())
+fn answer(request: u64, mut fields: Value) -> io::Result<()> {
+    fields["ID"] = request.into();
+    io::stdout().lock().write_all(format!("{fields}\n").as_bytes())
 }

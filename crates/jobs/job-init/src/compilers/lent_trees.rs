@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use job_protocol::wire::{LENT_TREE, TREE_REQUEST};
+use serde_json::json;
 
 use super::build_cache::BuildCache;
-use crate::docker::json::quote;
 
 #[derive(Clone, Copy)]
 pub enum Tree<'a> {
@@ -51,16 +51,14 @@ fn create_draft(destination: &Path) -> io::Result<(PathBuf, PathBuf)> {
 }
 
 fn describe(tree: Tree<'_>, draft: &Path, destination: &Path) -> Option<String> {
-    let tree = match tree {
+    let mut request = match tree {
         Tree::Directory(object, modified) => {
             let seconds = modified.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
-            format!(r#""object":{},"modified":{seconds}"#, quote(object))
+            json!({ "object": object, "modified": seconds })
         }
-        Tree::Tool(tool) => format!(r#""tool":{}"#, quote(tool.to_str()?)),
+        Tree::Tool(tool) => json!({ "tool": tool.to_str()? }),
     };
-    Some(format!(
-        r#"{{{tree},"draft":{},"destination":{}}}"#,
-        quote(draft.to_str()?),
-        quote(destination.to_str()?)
-    ))
+    request["draft"] = draft.to_str()?.into();
+    request["destination"] = destination.to_str()?.into();
+    Some(request.to_string())
 }

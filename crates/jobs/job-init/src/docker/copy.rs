@@ -8,10 +8,10 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, lchown, symlin
 use std::path::{Component, Path, PathBuf};
 
 use job_protocol::docker_wire::copy::{AS_SERVICE_USER, KEEP_KINDS, MISSING_EXIT_CODE, PACK, STAT, UNPACK};
+use job_protocol::tar::{self, Entry};
 use rustix::fs::Timespec;
+use serde_json::json;
 
-use super::json;
-use super::tar::{self, Entry};
 use crate::sys::files;
 
 /// The arguments are an action, an absolute path, and flags.
@@ -68,12 +68,13 @@ fn describe(path: &Path, name: &str, found: &Metadata) -> io::Result<String> {
     ];
     let mode =
         bits.into_iter().fold(found.mode() & 0o777, |mode, (bit, is_set)| mode | u32::from(is_set) << bit);
-    let mut description = json::Object::default();
-    description.set("name", json::quote(name));
-    description.set("size", found.size());
-    description.set("mode", mode);
-    description.set("mtime", found.mtime());
-    description.set("linkTarget", json::quote(&target.to_string_lossy()));
+    let description = json!({
+        "name": name,
+        "size": found.size(),
+        "mode": mode,
+        "mtime": found.mtime(),
+        "linkTarget": target.to_string_lossy(),
+    });
     Ok(description.to_string())
 }
 

@@ -3,7 +3,8 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 
-use super::json;
+use serde_json::{Value, json};
+
 use crate::http_head::{self, ResponseHead, require_complete};
 
 /// How a client begins HTTP/2, which httparse refuses. The engine serves gRPC that way.
@@ -119,7 +120,7 @@ impl Response {
     }
 
     pub fn error(status: u16, message: &str) -> Self {
-        Self { status, body: format!("{{\"message\":{}}}", json::quote(message)) }
+        Self { status, body: json!({ "message": message }).to_string() }
     }
 
     pub fn is_success(&self) -> bool {
@@ -134,10 +135,8 @@ impl Response {
         format!("HTTP/1.1 {status} {reason}\r\n{headers}\r\n\r\n{body}").into_bytes()
     }
 
-    /// The values of all fields with this name, at any depth. Only for values without escapes, such as ids.
-    pub fn texts(&self, field: &str) -> Vec<&str> {
-        let start = format!("\"{field}\":\"");
-        self.body.split(&start).skip(1).filter_map(|rest| rest.split('"').next()).collect()
+    pub fn json(&self) -> io::Result<Value> {
+        Ok(serde_json::from_str(&self.body)?)
     }
 }
 

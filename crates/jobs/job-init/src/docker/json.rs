@@ -1,88 +1,63 @@
-//! Takes JSON apart one level at a time. Values stay text, so whatever is not replaced passes unchanged.
+//! Reads and changes the JSON objects of Docker's API.
+//!
+//! The daemon ignores the case of names, and takes the last of several that match. A map would lose that order. Values
+//! stay text, so whatever is not replaced passes unchanged.
 
 use std::fmt;
 
-/// The members of an object, with their values as JSON.
+use serde_core::de::{DeserializeOwned, MapAccess, Visitor};
+use serde_core::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
+
+/// The members of an object, in their order.
 #[derive(Debug, Default)]
-pub struct Object(Vec<(String, String)>);
+pub struct Object(Vec<(String, Box<RawValue>)>);
 
 impl Object {
     pub fn parse(text: &str) -> Option<Self> {
-        let mut members = Vec::new();
-        for member in split(text.trim().strip_prefix('{')?.strip_suffix('}')?, b',')? {
-            let [name, value] = split(member, b':')?[..] else { return None };
-            members.push((unquote(name)?.to_owned(), value.to_owned()));
-        }
-        Some(Self(members))
+        serde_json::from_str(text).ok()
     }
 
-    /// Ignores the case of the name and takes `null` for a missing member, as Docker does.
-    pub fn get(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.0.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name))?;
-        Some(value.as_str()).filter(|value| *value != "null")
+    /// Returns None if the member is no `T`. A missing member counts as `null`, so an `Option` accepts it.
+    pub fn get<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        let member = self.0.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name));
+        serde_json::from_str(member.map_or("null", |(_, value)| value.get())).ok()
     }
 
-    /// Returns a string with its escapes still in it.
-    pub fn text(&self, name: &str) -> Option<&str> {
-        self.get(name).and_then(unquote)
-    }
-
-    pub fn set(&mut self, name: &str, json: impl ToString) {
+    /// Replaces all members that the daemon would take for this one.
+    pub fn set(&mut self, name: &str, value: impl Serialize) -> serde_json::Result<()> {
+        let value = to_raw_value(&value)?;
         self.0.retain(|(own, _)| !own.eq_ignore_ascii_case(name));
-        self.0.push((name.to_owned(), json.to_string()));
+        self.0.push((name.to_owned(), value));
+        Ok(())
     }
 }
 
-impl fmt::Display for Object {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let members = Vec::from_iter(self.0.iter().map(|(name, value)| format!("\"{name}\":{value}")));
-        write!(f, "{{{}}}", members.join(","))
+impl Serialize for Object {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
 }
 
-pub fn items(array: &str) -> Option<Vec<&str>> {
-    split(array.trim().strip_prefix('[')?.strip_suffix(']')?, b',')
-}
-
-pub fn array(items: impl IntoIterator<Item = impl ToString>) -> String {
-    format!("[{}]", Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(","))
-}
-
-/// Control characters become spaces.
-pub fn quote(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace(char::is_control, " "))
-}
-
-fn unquote(json: &str) -> Option<&str> {
-    json.strip_prefix('"')?.strip_suffix('"')
-}
-
-/// Splits at the separators outside of strings and brackets. None if one of those stays open.
-fn split(text: &str, separator: u8) -> Option<Vec<&str>> {
-    if text.trim().is_empty() {
-        return Some(Vec::new());
+impl<'de> Deserialize<'de> for Object {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
     }
-    let mut parts = Vec::new();
-    let mut start = 0;
-    let mut depth = 0_usize;
-    let mut is_in_string = false;
-    let mut bytes = text.bytes().enumerate();
-    while let Some((index, byte)) = bytes.next() {
-        match byte {
-            b'\\' => _ = bytes.next(),
-            b'"' => is_in_string = !is_in_string,
-            _ if is_in_string => {}
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth = depth.checked_sub(1)?,
-            _ if byte == separator && depth == 0 => {
-                parts.push(text[start..index].trim());
-                start = index + 1;
-            }
-            _ => {}
+}
+
+impl<'de> Visitor<'de> for Object {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
+        while let Some(member) = members.next_entry()? {
+            self.0.push(member);
         }
+        Ok(self)
     }
-    parts.push(text[start..].trim());
-    (depth == 0 && !is_in_string).then_some(parts)
 }
 
 #[cfg(test)]
@@ -90,12 +65,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_members_pass_unchanged() {
-        let mut object = Object::parse(r#" { "a:,": ["é\"],\\", {"b": 1e400}] , "B" : null } "#).unwrap();
-        assert_eq!(object.get("b"), None);
-        assert_eq!(object.get("A:,").and_then(items).unwrap(), [r#""é\"],\\""#, r#"{"b": 1e400}"#]);
-        object.set("b", quote("\"\n"));
-        assert_eq!(object.to_string(), r#"{"a:,":["é\"],\\", {"b": 1e400}],"b":"\" "}"#);
+    fn other_members_pass_unchanged() -> serde_json::Result<()> {
+        let text = r#" { "z:,": ["é\"],\\", {"b": 1e400}] , "B" : null, "a": {"x":1}, "a": {}, "b": 1 } "#;
+        let mut object = Object::parse(text).unwrap();
+        object.set("b", "\"\n")?;
+        let expected = r#"{"z:,":["é\"],\\", {"b": 1e400}],"a":{"x":1},"a":{},"b":"\"\n"}"#;
+        assert_eq!(serde_json::to_string(&object)?, expected);
+        Ok(())
+    }
+
+    #[test]
+    fn last_member_with_a_name_in_any_case_counts() {
+        let object = Object::parse(r#"{"name":"a","Name":"b","N\u0041ME":"\u0063","none":null}"#).unwrap();
+        assert_eq!(object.get::<String>("Name").as_deref(), Some("c"));
+        assert_eq!(object.get::<Option<u64>>("Name"), None);
+        for name in ["none", "missing"] {
+            assert_eq!(object.get::<String>(name), None);
+            assert_eq!(object.get::<Option<String>>(name), Some(None));
+        }
     }
 
     #[test]

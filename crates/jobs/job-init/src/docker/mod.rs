@@ -8,7 +8,6 @@ pub mod link;
 pub mod mtu;
 mod registries;
 pub mod router;
-pub mod tar;
 pub mod ulimits;
 
 use std::fs::{self, File};

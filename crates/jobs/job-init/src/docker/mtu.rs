@@ -2,7 +2,7 @@
 
 use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
 
-use super::json::{self, Object};
+use super::json::Object;
 
 pub fn of_job() -> u32 {
     let text = std::fs::read_to_string("/sys/class/net/eth0/mtu").unwrap_or_default();
@@ -13,18 +13,19 @@ pub fn of_job() -> u32 {
 /// `--default-network-opt`, is missing in Docker 20.10.
 pub fn add_to_network(request: &str, mtu: u32) -> Option<String> {
     let mut network = Object::parse(request).filter(|_| mtu < DEFAULT_MTU)?;
-    let mut options = Object::parse(network.get("Options").unwrap_or("{}"))?;
+    let mut options = network.get::<Option<Object>>("Options")?.unwrap_or_default();
     // Docker refuses options for a network that takes them from another.
-    let template = network.get("ConfigFrom").and_then(Object::parse).unwrap_or_default();
-    if !matches!(network.text("Driver"), None | Some("" | "bridge"))
-        || template.text("Network").is_some_and(|name| !name.is_empty())
-        || options.get(MTU_OPTION).is_some()
+    let template: Object = network.get("ConfigFrom").unwrap_or_default();
+    if !matches!(network.get::<String>("Driver").as_deref(), None | Some("" | "bridge"))
+        || template.get::<String>("Network").is_some_and(|name| !name.is_empty())
+        || options.get::<Option<String>>(MTU_OPTION)?.is_some()
     {
         return None;
     }
-    options.set(MTU_OPTION, json::quote(&mtu.to_string()));
-    network.set("Options", options);
-    Some(network.to_string())
+
+    options.set(MTU_OPTION, mtu.to_string()).ok()?;
+    network.set("Options", options).ok()?;
+    serde_json::to_string(&network).ok()
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
 use job_protocol::docker_wire::{NODE_SOCKET, REGISTRY_PATH, REGISTRY_PORT};
+use job_protocol::tar::{self, Entry};
 
 use super::http::{self, Head};
-use super::tar::{self, Entry};
 use crate::{forward, relay};
 
 const CONFIG_FILE: &str = "etc/buildkit/buildkitd.toml";
@@ -45,9 +45,10 @@ pub fn configure_builder(
     hosts: &[String],
     node: &File,
 ) -> io::Result<()> {
-    let bridge = http::request(connect()?, "GET", "/networks/bridge", "")?;
+    let bridge = http::request(connect()?, "GET", "/networks/bridge", "")?.json()?;
     // A new daemon may report no gateway. It is the subnet's first address.
-    let subnet = bridge.texts("Subnet").into_iter().find_map(|text| text.split('/').next()?.parse().ok());
+    let mut ranges = bridge["IPAM"]["Config"].as_array().into_iter().flatten();
+    let subnet = ranges.find_map(|range| range["Subnet"].as_str()?.split('/').next()?.parse().ok());
     let subnet: Ipv4Addr = subnet.ok_or(io::ErrorKind::AddrNotAvailable)?;
     let gateway = Ipv4Addr::from_bits(subnet.to_bits() | 1);
     // Only a rootful engine has its gateway in this network. A rootless one mirrors the job's ports there.

@@ -10,11 +10,14 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 
 use job_protocol::docker_wire::{NODE_SOCKET, SERVICE_EXEC_PREFIX, Settings};
+use serde_json::json;
+use serde_json::value::RawValue;
 
 use super::builder_event::{BuilderAction, BuilderEvent};
 use super::http::{self, Head, Response};
+use super::json::Object;
 use super::ulimits::HardLimits;
-use super::{json, mtu, registries};
+use super::{mtu, registries};
 use crate::{forward, relay};
 
 const NO_SHARED_NETWORK: &str = "cannot share or change the network of a service, because it runs on the node's \
@@ -141,7 +144,7 @@ impl<E: Engine> Router<E> {
         if let Some(name) = &self.settings.network {
             // All networks of the engine resolve the names of services, so this one only has to exist. If it does
             // not, the command that needs it says so.
-            let body = with_mtu(format!("{{\"Name\":{}}}", json::quote(name)).into_bytes());
+            let body = with_mtu(json!({ "Name": name }).to_string().into_bytes());
             let _created =
                 self.engine.connect().map(|server| http::request(server, "POST", "/networks/create", body));
         }
@@ -190,29 +193,35 @@ impl<E: Engine> Router<E> {
         let services = list(self.connect_to_node()?)?;
         let limit = head.parameter("limit").and_then(|text| text.parse().ok()).filter(|limit| *limit > 0);
         // The newest come first, and services are older than all others.
-        Ok(Response { status: 200, body: concatenate_arrays(&own, &services, limit) })
+        match concatenate_arrays(&own, &services, limit) {
+            Ok(body) => Ok(Response { status: 200, body }),
+            Err(error) => Err(Response::unavailable(&format!("cannot list containers: {error}"))),
+        }
     }
 }
 
 /// Returns the NAME of `--network container:NAME` in a request to create a container.
 fn network_owner(request: &[u8]) -> Option<String> {
-    let container = json::Object::parse(&String::from_utf8_lossy(request))?;
-    let host = json::Object::parse(container.get("HostConfig")?)?;
-    host.text("NetworkMode")?.strip_prefix("container:").map(str::to_owned)
+    let host: Object = Object::parse(&String::from_utf8_lossy(request))?.get("HostConfig")?;
+    host.get::<String>("NetworkMode")?.strip_prefix("container:").map(str::to_owned)
 }
 
 fn connected_container(request: &[u8]) -> Option<String> {
-    json::Object::parse(&String::from_utf8_lossy(request))?.text("Container").map(str::to_owned)
+    Object::parse(&String::from_utf8_lossy(request))?.get("Container")
 }
 
 fn with_mtu(network: Vec<u8>) -> Vec<u8> {
     mtu::add_to_network(&String::from_utf8_lossy(&network), mtu::of_job()).map_or(network, String::into_bytes)
 }
 
-fn concatenate_arrays(first: &str, second: &str, limit: Option<usize>) -> String {
-    json::array(
-        [first, second].into_iter().filter_map(json::items).flatten().take(limit.unwrap_or(usize::MAX)),
-    )
+fn concatenate_arrays(first: &str, second: &str, limit: Option<usize>) -> serde_json::Result<String> {
+    let mut items: Vec<&RawValue> = Vec::new();
+    for array in [first, second] {
+        // Go writes an empty list as `null`.
+        items.extend(serde_json::from_str::<Option<Vec<&RawValue>>>(array)?.unwrap_or_default());
+    }
+    items.truncate(limit.unwrap_or(usize::MAX));
+    serde_json::to_string(&items)
 }
 
 fn respond(mut client: &UnixStream, response: &Response) -> io::Result<()> {
@@ -255,9 +264,19 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_containers_become_one() {
-        assert_eq!(concatenate_arrays("[{\"a\":[]}]\n", "[{},{}]", None), "[{\"a\":[]},{},{}]");
-        assert_eq!(concatenate_arrays("[]\n", "[{},{}]", Some(1)), "[{}]");
-        assert_eq!(concatenate_arrays("[]", "null", None), "[]");
+    fn lists_of_containers_become_one() -> serde_json::Result<()> {
+        assert_eq!(concatenate_arrays("[{\"a\":[]}]\n", "[{},{}]", None)?, "[{\"a\":[]},{},{}]");
+        assert_eq!(concatenate_arrays("[]\n", "[{},{}]", Some(1))?, "[{}]");
+        assert_eq!(concatenate_arrays("[]", "null", None)?, "[]");
+        assert!(concatenate_arrays("[{}", "[]", None).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn container_of_a_request_is_read_as_the_daemon_reads_it() {
+        let create = br#"{"hostconfig":{"NetworkMode":"none","networkmode":"container:\u0064b"}}"#;
+        assert_eq!(network_owner(create).as_deref(), Some("db"));
+        assert_eq!(network_owner(br#"{"HostConfig":null}"#), None);
+        assert_eq!(connected_container(br#"{"container":"web","Container":"db"}"#).as_deref(), Some("db"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::json::{self, Object};
+use super::json::Object;
 
 /// Docker's names for the rows of `/proc/self/limits`, in their order.
 const NAMES: [&str; 16] = [
@@ -49,25 +49,28 @@ impl HardLimits {
     /// Returns None if the request to create a container can pass as it is.
     pub fn lower(&self, request: &str) -> Option<LoweredRequest> {
         let mut container = Object::parse(request)?;
-        let mut host = Object::parse(container.get("HostConfig")?)?;
-        let limits = json::items(host.get("Ulimits")?)?.into_iter().map(Object::parse);
-        let mut limits: Vec<_> = limits.collect::<Option<_>>()?;
+        let mut host: Object = container.get("HostConfig")?;
+        let mut limits: Vec<Object> = host.get("Ulimits")?;
         let warnings = Vec::from_iter(limits.iter_mut().filter_map(|limit| self.lower_one(limit)));
-        host.set("Ulimits", json::array(limits));
-        container.set("HostConfig", host);
-        (!warnings.is_empty()).then(|| LoweredRequest { body: container.to_string(), warnings })
+        if warnings.is_empty() {
+            return None;
+        }
+
+        host.set("Ulimits", limits).ok()?;
+        container.set("HostConfig", host).ok()?;
+        Some(LoweredRequest { body: serde_json::to_string(&container).ok()?, warnings })
     }
 
     /// Returns a warning if it has changed the limit.
     fn lower_one(&self, limit: &mut Object) -> Option<String> {
-        let name = limit.text("Name")?.to_ascii_lowercase();
+        let name = limit.get::<String>("Name")?.to_ascii_lowercase();
         let most = self.get(&name)?;
         let mut is_lowered = false;
         for field in ["Soft", "Hard"] {
-            let wanted = limit.get(field).and_then(|number| number.parse::<i64>().ok());
+            let wanted = limit.get::<i64>(field);
             // -1 stands for no limit.
             if wanted.is_some_and(|wanted| wanted.cast_unsigned() > most) {
-                limit.set(field, most);
+                limit.set(field, most).ok()?;
                 is_lowered = true;
             }
         }
@@ -84,10 +87,10 @@ impl LoweredRequest {
     /// Adds to the warnings in the engine's answer, which clients print.
     pub fn add_warnings(&self, answer: &str) -> Option<String> {
         let mut created = Object::parse(answer)?;
-        let own = json::items(created.get("Warnings").unwrap_or("[]"))?.into_iter().map(str::to_owned);
-        let all = json::array(own.chain(self.warnings.iter().map(|text| json::quote(text))));
-        created.set("Warnings", all);
-        Some(created.to_string())
+        let mut warnings = created.get::<Option<Vec<String>>>("Warnings")?.unwrap_or_default();
+        warnings.extend_from_slice(&self.warnings);
+        created.set("Warnings", warnings).ok()?;
+        serde_json::to_string(&created).ok()
     }
 }
 

@@ -10,11 +10,12 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
+
 use super::Context;
 use super::layers::IDLE_LAYERS_BYTES;
 use crate::docker::builder_event::{BuilderAction, BuilderEvent, VOLUME_SUFFIX};
 use crate::docker::http::{self, Response};
-use crate::docker::json;
 
 /// The folder in the daemon's data directory with the states that no builder uses now.
 pub const KEPT: &str = "troupe-builders";
@@ -121,8 +122,10 @@ impl Builders {
         if fs::read_dir(&volume).context("read its volume")?.next().is_some() || is_running(&container) {
             return Err(io::Error::other("the workflow has filled its volume"));
         }
-        let image =
-            container.text("Image").unwrap_or_default().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let image = container["Image"]
+            .as_str()
+            .unwrap_or_default()
+            .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
         let kept = self.data.join(KEPT);
         fs::create_dir_all(&kept)?;
         let prefix = format!("{}-", self.all.len());
@@ -155,8 +158,8 @@ impl Builder {
     /// Removes the history, which has the arguments of builds, and the contexts, which may hold the job's token.
     /// Only BuildKit can do that, so a builder that has stopped stays as it is.
     fn prune(&mut self, api: Api) -> io::Result<()> {
-        let container = json::Object::parse(&api.send("GET", &inspection(&self.name), "")?.body);
-        if !container.as_ref().is_some_and(is_running) {
+        if !api.send("GET", &inspection(&self.name), "")?.json().is_ok_and(|container| is_running(&container))
+        {
             return Ok(());
         }
         self.phase = Phase::Started;
@@ -210,21 +213,21 @@ impl Api {
         http::request(socket, method, target, body).context("get an answer from dockerd")
     }
 
-    fn object(self, method: &str, target: &str, body: &str) -> io::Result<json::Object> {
+    fn object(self, method: &str, target: &str, body: &str) -> io::Result<Value> {
         let response = self.send(method, target, body)?;
-        let object = json::Object::parse(&response.body).filter(|_| response.is_success());
-        object.ok_or_else(|| io::Error::other(response.body))
+        if response.is_success() { response.json() } else { Err(io::Error::other(response.body)) }
     }
 
     /// Returns the command's output. With a terminal, the daemon sends that as plain text.
     fn buildctl(self, container: &str, arguments: &str) -> io::Result<String> {
         let command = format!("buildctl {arguments}");
-        let words = json::array(command.split(' ').map(json::quote));
-        let body = format!(r#"{{"Cmd":{words},"Tty":true,"AttachStdout":true,"AttachStderr":true}}"#);
-        let exec = self.object("POST", &format!("/containers/{container}/exec"), &body)?;
-        let id = exec.text("Id").unwrap_or_default();
+        let words = Vec::from_iter(command.split(' '));
+        let body = json!({ "Cmd": words, "Tty": true, "AttachStdout": true, "AttachStderr": true });
+        let exec = self.object("POST", &format!("/containers/{container}/exec"), &body.to_string())?;
+        let id = exec["Id"].as_str().unwrap_or_default();
+
         let output = self.send("POST", &format!("/exec/{id}/start"), r#"{"Tty":true}"#)?.body;
-        if self.object("GET", &format!("/exec/{id}/json"), "")?.get("ExitCode") == Some("0") {
+        if self.object("GET", &format!("/exec/{id}/json"), "")?["ExitCode"] == 0 {
             return Ok(output);
         }
         Err(io::Error::other(format!(
@@ -238,11 +241,8 @@ fn inspection(container: &str) -> String {
     format!("/containers/{container}/json")
 }
 
-fn is_running(container: &json::Object) -> bool {
-    container
-        .get("State")
-        .and_then(json::Object::parse)
-        .is_some_and(|state| state.get("Running") == Some("true"))
+fn is_running(container: &Value) -> bool {
+    container["State"]["Running"] == true
 }
 
 /// Returns whether the file lacked one of the records.

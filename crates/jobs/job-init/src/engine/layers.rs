@@ -11,6 +11,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use job_protocol::docker_wire::{LENT_LAYERS, RETURNED_LAYERS, Report};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
 
 use super::daemon::Daemon;
 use super::layer_archives::{Format, LayerArchives, save_output};
@@ -79,23 +81,36 @@ pub struct BuildCache {
 
 impl BuildCache {
     pub fn read(daemon: &Daemon) -> io::Result<Self> {
-        let usage = daemon.request("GET", "/system/df?type=build-cache")?;
-        let pulled =
-            usage.texts("Description").into_iter().filter_map(|text| text.strip_prefix("pulled from "));
-        let names = pulled.filter_map(|name| name.split('@').next());
-        let tags = names.filter(|name| name.rsplit('/').next().is_some_and(|last| last.contains(':')));
-        let records = usage.texts("ID").into_iter().zip(usage.texts("Description"));
-        let contexts = records.filter(|(_, description)| description.starts_with("local source for "));
-        Ok(Self {
-            contexts: contexts.map(|(id, _)| id.to_owned()).collect(),
-            ids: usage.texts("ID").into_iter().map(str::to_owned).collect(),
-            bases: tags.map(str::to_owned).collect(),
-        })
+        Self::from_disk_usage(&daemon.request("GET", "/system/df?type=build-cache")?.json()?)
+    }
+
+    fn from_disk_usage(usage: &Value) -> io::Result<Self> {
+        let mut cache = Self::default();
+        for record in usage["BuildCache"].as_array().into_iter().flatten() {
+            // Without its id a context cannot be removed, so the cache must not be kept.
+            let Some(id) = record["ID"].as_str() else {
+                return Err(io::Error::other("dockerd lists a record of its build cache without an id"));
+            };
+            let description = record["Description"].as_str().unwrap_or_default();
+
+            cache.ids.insert(id.to_owned());
+            if description.starts_with("local source for ") {
+                cache.contexts.push(id.to_owned());
+            }
+            cache.bases.extend(pulled_tag(description).map(str::to_owned));
+        }
+        Ok(cache)
     }
 
     pub fn has_more_than(&self, other: &Self) -> bool {
         !self.ids.is_subset(&other.ids)
     }
+}
+
+/// Returns the image that a record's description names, if it was pulled by a tag.
+fn pulled_tag(description: &str) -> Option<&str> {
+    let name = description.strip_prefix("pulled from ")?.split('@').next()?;
+    name.rsplit('/').next()?.contains(':').then_some(name)
 }
 
 /// Removes the copies of build contexts, which every job sends again and which may hold its token. Returns the rest.
@@ -117,7 +132,8 @@ pub fn remove_contexts(daemon: &Daemon) -> io::Result<BuildCache> {
 
 /// Removes everything but the build cache. `age` is how long the daemon has run.
 pub fn remove_all_else(daemon: &Daemon, age: Duration) -> io::Result<()> {
-    for id in daemon.request("GET", "/containers/json?all=1")?.texts("Id") {
+    let containers = daemon.request("GET", "/containers/json?all=1")?.json()?;
+    for id in containers.as_array().into_iter().flatten().filter_map(|container| container["Id"].as_str()) {
         // This fails for a container that is removing itself.
         let _removed = daemon.request("DELETE", &format!("/containers/{id}?force=1"));
     }
@@ -127,7 +143,8 @@ pub fn remove_all_else(daemon: &Daemon, age: Duration) -> io::Result<()> {
 }
 
 pub fn filter(name: &str, value: &str) -> String {
-    format!("filters=%7B%22{name}%22:%5B%22{value}%22%5D%7D")
+    let filters = json!({ name: [value] }).to_string();
+    format!("filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC))
 }
 
 /// Writes the archives, after the daemon has stopped.
@@ -140,4 +157,37 @@ pub fn archive(archives: &mut LayerArchives, max_bytes: u64) -> io::Result<Vec<R
 /// Lets the node have its layers back, after the daemon has stopped. A failure only costs the next job time.
 pub fn give_back(archives: &LayerArchives) -> Vec<Report> {
     archives.give_back(&in_engine(DATA), &in_engine(RETURNED_LAYERS)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn context_keeps_its_id_after_a_record_without_a_description() -> io::Result<()> {
+        let cache = BuildCache::from_disk_usage(&json!({ "BuildCache": [
+            { "ID": "bare" },
+            { "ID": "context", "Description": "local source for context" },
+            { "ID": "step", "Description": "mount / from exec echo \"ID\":\"other\"" },
+            { "ID": "tag", "Description": "pulled from docker.io/library/alpine:3@sha256:ab" },
+            { "ID": "digest", "Description": "pulled from example.test:5000/app@sha256:ab" },
+        ]}))?;
+        assert_eq!(cache.contexts, ["context"]);
+        assert_eq!(cache.bases, ["docker.io/library/alpine:3"]);
+        assert_eq!(Vec::from_iter(cache.ids), ["bare", "context", "digest", "step", "tag"]);
+        Ok(())
+    }
+
+    #[test]
+    fn cache_may_be_empty_but_a_record_needs_an_id() -> io::Result<()> {
+        assert!(BuildCache::from_disk_usage(&json!({ "BuildCache": null }))?.ids.is_empty());
+        let without_id = json!({ "BuildCache": [{ "Description": "local source for context" }] });
+        assert!(BuildCache::from_disk_usage(&without_id).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn filter_is_json_in_percent_encoding() {
+        assert_eq!(filter("id", "a&\""), "filters=%7B%22id%22%3A%5B%22a%26%5C%22%22%5D%7D");
+    }
 }

@@ -9,9 +9,8 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use job_protocol::tar::{self, Entry};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
-
-use crate::docker::tar::{self, Entry};
 
 /// Sockets are left out, because they are of no use without their process.
 const KINDS: [(u8, FileType); 6] = [

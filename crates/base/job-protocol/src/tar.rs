@@ -1,10 +1,9 @@
-//! Reads and writes the tar archives of Docker's API and of kept layers. Reads the formats ustar, pax and GNU. Writes
-//! GNU, or pax for an entry that needs it.
+//! Reads and writes the tar archives of Docker's API, of snapshots' layers and of kept layers. Reads the formats ustar,
+//! pax and GNU. Writes GNU, or pax for an entry that needs it.
 //!
 //! The `tar` crate (0.4.46) cannot replace this file. It splits pax records at line feeds instead of by their lengths,
 //! so it cannot read an extended attribute whose value has that byte, and values such as file capabilities are binary.
-//! It also reads long names and pax headers into memory without a limit. It would replace only the coding of single
-//! headers, and add two crates to an agent that is close to its size limit.
+//! It also reads long names and pax headers into memory without a limit.
 
 use std::ffi::OsStr;
 use std::io::{self, Read, Write};
@@ -90,6 +89,11 @@ impl Entry {
 
     pub fn copy_content(&self, from: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
         copy_exactly(&mut *from, self.size, to)?;
+        self.skip_padding(from)
+    }
+
+    /// Reads from the end of the entry's content to the next entry.
+    pub fn skip_padding(&self, from: &mut impl Read) -> io::Result<()> {
         io::copy(&mut from.take(self.padding() as u64), &mut io::sink()).map(drop)
     }
 
