@@ -313,11 +313,5 @@ pub(crate) fn check_value_count(json: &[u8], factor: usize) -> Result<(), Proble
 }
 
 fn decode_segment(part: &str) -> Option<String> {
-    if part.is_ascii() && !part.contains('%') {
-        return Some(part.to_owned());
-    }
-    let escaped = part.replace('+', "%2B");
-    let pair = format!("x={escaped}").replace('&', "%26");
-    let (_, value) = url::form_urlencoded::parse(pair.as_bytes()).next()?;
-    (!value.contains('\u{fffd}')).then(|| value.into_owned())
+    Some(percent_encoding::percent_decode_str(part).decode_utf8().ok()?.into_owned())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use common::shell::quote_if_needed;
 use domain::{FORKS_LABEL, JobDefinition, JobId, JobState, Labels, RepoId};
 
 use crate::ClusterState;
@@ -55,7 +56,12 @@ impl LabelAdvice {
     pub fn command(&self) -> Option<String> {
         let Self::Map { pattern, nearest, .. } = self else { return None };
         let end_of_options = if pattern.starts_with('-') { "-- " } else { "" };
-        Some(format!("troupe queue map {end_of_options}{} {}", quote(pattern), quote(nearest)))
+        // A workflow chooses the label, and an administrator may paste the command into a shell.
+        Some(format!(
+            "troupe queue map {end_of_options}{} {}",
+            quote_if_needed(pattern),
+            quote_if_needed(nearest)
+        ))
     }
 }
 
@@ -82,12 +88,6 @@ impl fmt::Display for LabelAdvice {
             }
         }
     }
-}
-
-/// A workflow chooses the label, and an administrator may paste the command into a shell.
-fn quote(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:=/,".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 impl ClusterState {

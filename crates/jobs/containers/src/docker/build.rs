@@ -181,8 +181,8 @@ impl Engine {
 fn client_with_build_limits(docker: &Docker, resources: Resources, network: &str) -> Docker {
     // Podman ignores `networkmode` and would use the host's network, so set `nsoptions` too. Docker ignores
     // `nsoptions`.
-    let namespaces = format!(r#"[{{"Name":"network","Host":false,"Path":"{network}"}}]"#);
-    let escaped: String = namespaces.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let namespaces = serde_json::json!([{ "Name": "network", "Host": false, "Path": network }]).to_string();
+    let escaped: String = form_urlencoded::byte_serialize(namespaces.as_bytes()).collect();
     // Podman does not report intermediate images, so tell it to keep none. Docker ignores `layers`.
     let limits = format!("&nsoptions={escaped}&layers=false{}", limit_parameters(resources));
     docker.clone().with_request_modifier(move |mut request| {
