@@ -57,7 +57,7 @@ fn entry(index: u64, load: Load) -> EntryOf<TypeConfig> {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         }),
         _ => submit(index, load),
     };

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, Edition, Reply, TokenId};
+use domain::{ClusterId, Reply, TokenId};
 use openraft::errors::{InitializeError, RaftError};
 use rand::Rng;
 use sha2::{Digest, Sha256};
@@ -171,18 +171,6 @@ impl Bootstrap {
                 return None;
             }
 
-            // Any founder may become the first leader, whose edition the cluster gets.
-            if probe.edition != self.me.edition {
-                errors.log_once(format!(
-                    "{} at {seed} names {} as the edition of a new cluster, this node names {}: \
-                     cluster.edition must be the same on all",
-                    probe.name,
-                    probe.edition.map_or("none", Edition::as_str),
-                    self.me.edition.map_or("none", Edition::as_str)
-                ));
-                return None;
-            }
-
             let same_id = found.insert(probe.node, address(&probe));
             if let Some(duplicate) = same_id.filter(|other| other.name != probe.name) {
                 errors.log_once(format!(
@@ -263,7 +251,7 @@ impl Bootstrap {
         }
     }
 
-    /// Proposes the cluster's id, its first token and its edition.
+    /// Proposes the cluster's id and its first token.
     async fn try_commit(&self, store: &Store) -> io::Result<()> {
         let path = self.data_dir.join(TOKEN_FILE);
         let disk = Arc::clone(&self.disk);
@@ -276,7 +264,7 @@ impl Bootstrap {
             cluster: ClusterId::from_parts(at, random_u128()),
             token: TokenId::from_parts(at, random_u128()),
             token_hash,
-            edition: self.me.edition,
+            old_defaults: None.into(),
         });
         let committed = store.propose(command).await.map_err(io::Error::other)?;
 

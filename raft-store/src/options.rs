@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::error::Cause;
 use common::tasks::TaskBoard;
-use domain::{BootId, Edition, NodeId, NodeName};
+use domain::{BootId, NodeId, NodeName};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::disk::SharedDisk;
@@ -89,8 +89,6 @@ pub struct Options {
     pub seeds: Vec<String>,
     /// A new cluster is formed when exactly this many new nodes see each other.
     pub bootstrap_expect: usize,
-    /// The edition of a new cluster, which all its founders must name. None means the newest.
-    pub edition: Option<Edition>,
     /// Where the store's background tasks record their results.
     pub tasks: TaskBoard,
     pub transport: Arc<dyn Transport>,

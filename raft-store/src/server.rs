@@ -195,9 +195,7 @@ impl Server {
                 self.raft.handle_transfer_leader(rpc).await.map_or_else(failed, Response::TransferLeader)
             }
             Request::Snapshot { vote, meta, bytes } => self.install_snapshot(vote, meta, bytes, link).await?,
-            Request::Propose(commands) => {
-                Response::ProposalResult(self.propose_without_token(from, commands, link).await)
-            }
+            Request::Propose(_) => Response::Failed("this request is no longer served".to_owned()),
             Request::ProposeFor(groups) => {
                 let is_guest = hello.target.is_none();
                 let origin =
@@ -229,8 +227,7 @@ impl Server {
             Request::Probe => {
                 let initialized = self.raft.is_initialized().await.map_err(io::Error::other)?;
                 let visible_nodes = self.visible_nodes.borrow().clone();
-                let edition = self.me.edition.filter(|_| !initialized).into();
-                Response::Probe(Probe { initialized, visible_nodes, edition, ..self.me.clone() })
+                Response::Probe(Probe { initialized, visible_nodes, ..self.me.clone() })
             }
         })
     }

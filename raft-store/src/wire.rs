@@ -9,7 +9,8 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{BootId, ClusterId, Edition, LogIndex, Release, Reply, SinceFormat, Timestamp};
+use domain::replay::Preset;
+use domain::{BootId, ClusterId, LogIndex, Release, Reply, SinceFormat, Timestamp};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
@@ -69,8 +70,7 @@ pub enum Request {
         meta: SnapshotMetaOf<TypeConfig>,
         bytes: u64,
     },
-    /// Forwards commands to the leader without user tokens. Only nodes of 0.4 and 0.5 send it, while
-    /// their state is at release 0.1.
+    /// No node sends it since 0.6. It stays because variants are encoded by position.
     Propose(Vec<Arc<Command>>),
     /// Asks for the index that a linearizable read must wait for.
     ReadIndex,
@@ -152,8 +152,7 @@ pub enum ProposalResult {
         reply: Reply,
     },
     /// Certainly not in the log, so the sender may retry. Usually the receiver is not the leader. This result
-    /// also stands for a leader that is unreachable or not ready, and for `Denied` in reply to
-    /// [`Request::Propose`].
+    /// also stands for a leader that is unreachable or not ready.
     NotLeader,
     /// May or may not be committed.
     Unknown,
@@ -184,9 +183,8 @@ pub struct Probe {
     /// The sorted ids of the new nodes that this node can reach. The cluster forms when all nodes report the
     /// same list.
     pub visible_nodes: Vec<u64>,
-    /// The node's `edition` setting, which must be the same on all new nodes. A member sends none, so that
-    /// earlier releases can read its answer.
-    pub edition: SinceFormat<6, Option<Edition>>,
+    /// Only a founder of 0.6 sends it, and nothing reads it.
+    pub old_defaults: SinceFormat<6, Option<Preset>>,
 }
 
 /// A node's answer to [`Request::Standing`].

@@ -58,7 +58,7 @@ fn entry(index: u64) -> EntryOf<TypeConfig> {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         }),
         _ => Command::from(state_machine::CreateToken {
             id: TokenId(u128::from(index)),

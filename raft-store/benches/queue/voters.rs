@@ -127,7 +127,6 @@ impl Voter {
             name: name(number).parse()?,
             cluster_addr: seeds[number].clone(),
             bootstrap_expect: seeds.len(),
-            edition: None,
             tasks: Default::default(),
             seeds,
             transport: Arc::new(Dialer::new(certified)),

@@ -2,7 +2,7 @@
 //! cluster-wide settings.
 
 use common::tasks::Task;
-use domain::{NodeId, Reply};
+use domain::{Capability, NodeId, Reply};
 use state_machine::{AdoptSettings, Command, Entry, RaiseRelease};
 
 use super::Members;
@@ -25,6 +25,10 @@ impl Members {
 
         if self.commit_command(RaiseRelease { to }.into()).await {
             tracing::info!(%to, "raised the release");
+            // `state` is from before the command. Logging in `apply` would repeat the lines at each start.
+            for change in state.defaults_to_migrate().iter().filter(|_| to.has(Capability::OneBehaviour)) {
+                tracing::warn!(repo = change.subject(), %change, "defaults have changed");
+            }
         }
     }
 

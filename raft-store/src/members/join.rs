@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, LogIndex, NewDefault, NodeId, NodeName, Refusal, Reply, SinceFormat};
+use domain::{ClusterId, LogIndex, NodeId, NodeName, Refusal, Reply, SinceFormat};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use state_machine::Command;
@@ -64,8 +64,7 @@ pub struct JoinCredentials {
     pub ca: String,
     /// Only for a node that has asked for them.
     pub keys: SinceFormat<3, Option<ClusterKeys>>,
-    /// Whether the cluster has [`NewDefault::SlotsFollowMachine`]. A peer needs this to start, before it has
-    /// the cluster's state. Never set for a worker, whose release may be unable to read the field.
+    /// Always true. Only a joining peer of 0.6 reads it.
     pub slots_follow_machine: SinceFormat<5, bool>,
 }
 
@@ -290,17 +289,10 @@ async fn admit(
     let Some(cluster) = store.state().cluster else {
         return Err(NotAdmitted::TryAgain("the cluster is still being formed".to_owned()));
     };
-    let slots_follow_machine = !is_worker && store.state().cluster_has(NewDefault::SlotsFollowMachine);
 
     let signed = store.membership().obtain_certificate(request.node, &request.csr_pem).await;
     let (certificate, ca) = signed.map_err(|error| NotAdmitted::TryAgain(error.to_string()))?;
-    Ok(JoinCredentials {
-        cluster,
-        certificate,
-        ca,
-        keys: keys.into(),
-        slots_follow_machine: slots_follow_machine.into(),
-    })
+    Ok(JoinCredentials { cluster, certificate, ca, keys: keys.into(), slots_follow_machine: true.into() })
 }
 
 /// Returns true if the request's token is for workers, and false if it is for peers. Fails if the token is

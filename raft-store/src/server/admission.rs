@@ -6,11 +6,8 @@
 //! The *founders* are the nodes with which this node may form a new cluster. In this file, `from` is the node
 //! id that the caller claims, and `peer` is the name in its certificate.
 
-use std::sync::Arc;
-
 use domain::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
-use state_machine::Command;
 use tokio::time::Instant;
 
 use super::Server;
@@ -183,25 +180,6 @@ impl Server {
             );
         }
 
-        answers
-    }
-
-    /// Like `propose`, for a node of 0.4 or 0.5 whose state is still at release 0.1. Denied commands are reported
-    /// as `NotLeader`, so that the sender tries again, with the token once it has caught up.
-    pub(super) async fn propose_without_token(
-        &self,
-        from: u64,
-        commands: Vec<Arc<Command>>,
-        link: &Channel,
-    ) -> Vec<ProposalResult> {
-        let groups = vec![(None, commands)];
-        let mut answers = self.propose(CommandOrigin::Member(NodeId(from)), groups, link).await;
-
-        for answer in &mut answers {
-            if matches!(answer, ProposalResult::Denied(_)) {
-                *answer = ProposalResult::NotLeader;
-            }
-        }
         answers
     }
 }

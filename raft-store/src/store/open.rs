@@ -165,7 +165,7 @@ impl Store {
             initialized: false,
             expect: options.bootstrap_expect as u64,
             visible_nodes: Vec::new(),
-            edition: options.edition.into(),
+            old_defaults: None.into(),
         };
         let (visible_nodes_sender, visible_nodes) = watch::channel(Vec::new());
         let (founders_sender, founders) = watch::channel(stored.founders);

@@ -78,7 +78,7 @@ fn write_filled(runs: u64, file: &Path) -> Result {
         cluster: ClusterId(1),
         token: TokenId(1),
         token_hash: [7; 32],
-        edition: None.into(),
+        old_defaults: None.into(),
     }))?;
     apply(register(node))?;
     for run in 1..=runs {

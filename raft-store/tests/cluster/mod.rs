@@ -10,7 +10,7 @@ mod vouched;
 
 use std::collections::BTreeSet;
 
-use domain::{ChangeId, Edition, Reply, Right, TokenId};
+use domain::{ChangeId, Reply, Right, TokenId};
 use nodes::{Nodes, Result};
 use raft_store::{ProposeError, TOKEN_FILE};
 use sha2::{Digest, Sha256};
@@ -161,24 +161,6 @@ async fn fewer_nodes_than_expected_begin_no_cluster() -> Result {
     let error = nodes.store(0).propose(token(5)).await.err().ok_or("two of three began a cluster")?;
     assert_eq!(error, ProposeError::Unavailable);
     assert!(nodes.stores().all(|store| store.status().voters.is_empty()));
-    nodes.stop_all().await;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn founders_begin_a_cluster_only_if_they_name_the_same_edition() -> Result {
-    let mut nodes = Nodes::new(2, 2)?;
-    nodes.set_edition(0, Edition::V0_4);
-    nodes.start_all().await?;
-    let error = nodes.store(0).propose(token(5)).await.err().ok_or("they began a cluster")?;
-    assert_eq!(error, ProposeError::Unavailable);
-    assert!(nodes.stores().all(|store| store.status().voters.is_empty()));
-
-    nodes.stop(1).await;
-    nodes.set_edition(1, Edition::V0_4);
-    nodes.start(1).await?;
-    nodes.all_have(|state| state.cluster.is_some()).await?;
-    assert!(nodes.stores().all(|store| store.state().edition() == Edition::V0_4));
     nodes.stop_all().await;
     Ok(())
 }

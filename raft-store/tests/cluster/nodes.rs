@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clock::SystemClock;
 use cluster_state::ClusterState;
-use domain::{Edition, NodeId, TokenId};
+use domain::{NodeId, TokenId};
 use fixtures::wait::{self, Wait};
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
@@ -31,7 +31,6 @@ struct Node {
     name: String,
     addr: String,
     files: Files,
-    edition: Option<Edition>,
     running: Option<Running>,
 }
 
@@ -74,7 +73,7 @@ impl Nodes {
             let addr = fixtures::own_address()?.to_string();
             let files = ca::issue(&ca, &dir.path().join(&name).join("tls"), &name.parse()?, 30)?;
             seeds.push(addr.clone());
-            nodes.push(Node { name, addr, files, edition: None, running: None });
+            nodes.push(Node { name, addr, files, running: None });
         }
         Ok(Self {
             dir,
@@ -96,13 +95,7 @@ impl Nodes {
         let n = self.nodes.len();
         let addr = fixtures::own_address()?.to_string();
         let files = ca::issue(&self.ca, &self.dir.path().join(name).join("tls"), &name.parse()?, 30)?;
-        self.nodes.push(Node {
-            name: name.to_owned(),
-            addr: addr.clone(),
-            files,
-            edition: None,
-            running: None,
-        });
+        self.nodes.push(Node { name: name.to_owned(), addr: addr.clone(), files, running: None });
         let data_dir = self.data_dir(n);
         let node = identity::load_or_create(&LocalDisk, &data_dir)?;
         let leader = self.leader().await?;
@@ -133,11 +126,6 @@ impl Nodes {
     /// The address of a node's cluster port.
     pub fn addr(&self, n: usize) -> &str {
         &self.nodes[n].addr
-    }
-
-    /// Counts from the node's next start.
-    pub fn set_edition(&mut self, n: usize, edition: Edition) {
-        self.nodes[n].edition = Some(edition);
     }
 
     /// Gives a stopped node another address.
@@ -256,7 +244,6 @@ async fn start(
         cluster_addr: node.addr.clone(),
         seeds,
         bootstrap_expect: expect,
-        edition: node.edition,
         tasks: Default::default(),
         transport: Arc::new(Dialer::new(identity)),
         incoming: Box::new(incoming),

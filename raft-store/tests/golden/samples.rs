@@ -175,7 +175,7 @@ fn first_commands() -> Result<Vec<Command>> {
             cluster: ClusterId(1),
             token: TokenId(2),
             token_hash: [3; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         }),
         Command::RegisterNode(NodeRegistration {
             node: NodeId(1),
@@ -757,8 +757,8 @@ fn commands_of_machines() -> Vec<Command> {
     let image =
         domain::ImageKey { name: "ubuntu-latest".into(), arch: "amd64".into(), pool: Some("a".into()) };
     vec![
-        state_machine::SwitchEdition {
-            to: domain::Edition::V0_4,
+        state_machine::SwitchPreset {
+            to: domain::replay::Preset::V0_4,
             includes_cluster: true,
             repos: vec![RepoId(1)],
         }

@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use domain::{Delivery, EventKind, NewDefault, Repo, Run, RunId};
+use domain::{Delivery, EventKind, Repo, Run, RunId};
 
 use crate::ClusterState;
 
@@ -24,13 +24,7 @@ impl ClusterState {
     pub fn chain_length(&self, delivery: &Delivery) -> u8 {
         let event = &delivery.event;
         let at = delivery.accepted_at;
-        // Release 0.4 has ignored the events of an App in every edition, so a workflow may rely on that.
-        let is_of_app = event.sender.ends_with("[bot]");
-        let repo = self
-            .repos
-            .get(&delivery.repo)
-            .filter(|repo| is_of_app || repo.edition().has(NewDefault::ChainsStop));
-        let Some(repo) = repo.filter(|_| !event.is_trial()) else { return 0 };
+        let Some(repo) = self.repos.get(&delivery.repo).filter(|_| !event.is_trial()) else { return 0 };
         // Whoever approves a run vouches for what came before it.
         let length =
             |id: RunId, run: &Run| if self.approved.contains(&id) { 0 } else { run.event.chain_length() };

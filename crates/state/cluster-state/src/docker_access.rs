@@ -14,7 +14,6 @@ pub fn docker_access(repo: &Repo, event: &Event) -> DockerAccess {
         "all" => return DockerAccess::Rootless,
         "trusted" if is_trusted => return DockerAccess::Rootless,
         _ if !is_trusted => DockerDenial::LowTrust { repo: name, level: event.trust() },
-        _ if repo.chosen_rootless_docker.is_some() => DockerDenial::TurnedOff { repo: name },
-        _ => DockerDenial::OldEdition { repo: name, edition: repo.edition() },
+        _ => DockerDenial::TurnedOff { repo: name },
     })
 }

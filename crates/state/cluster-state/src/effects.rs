@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use domain::{
-    Action, Capability, Condition, Effects, Event, EventKind, GroupSpec, Job, JobDecision, JobForm, JobId,
-    JobSpec, NewJob, NewRun, SpecBytes, StepSpec, UndecidedSpec, limits,
+    Action, Condition, Effects, Event, EventKind, GroupSpec, Job, JobDecision, JobForm, JobId, JobSpec,
+    NewJob, NewRun, SpecBytes, StepSpec, UndecidedSpec, limits,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -91,7 +91,7 @@ impl ClusterState {
     /// Sets the [`Effects`] of the jobs that an undecided job becomes.
     pub fn mark_decided_effects(&self, id: JobId, decision: &mut JobDecision) {
         let JobDecision::Become { jobs, specs } = decision else { return };
-        let Some(run) = self.runs.get(&id.run).filter(|_| self.release.has(Capability::JobEffects)) else {
+        let Some(run) = self.runs.get(&id.run) else {
             return;
         };
 

@@ -48,7 +48,7 @@ impl ClusterState {
     /// Returns whether a job whose present attempt has failed gets its one retry for flaky tests.
     #[must_use]
     pub fn is_due_flaky_retry(&self, id: JobId, job: &Job) -> bool {
-        self.qualifies_for_flaky_retry(id, job) && self.is_repeatable(id)
+        self.qualifies_for_flaky_retry(id, job) && self.is_safe_to_run_twice(id)
     }
 
     /// Returns whether a failed job lacks that retry only because it is not safe to run twice.
@@ -56,7 +56,7 @@ impl ClusterState {
     pub fn is_flaky_retry_unsafe(&self, id: JobId, job: &Job) -> bool {
         job.outcome() == Some(Outcome::Failed)
             && self.qualifies_for_flaky_retry(id, job)
-            && !self.is_repeatable(id)
+            && !self.is_safe_to_run_twice(id)
     }
 
     /// Returns whether jobs of a run have failed, and all of them only in tests that are known to be flaky.

@@ -2,7 +2,8 @@
 //!
 //! Caches, statements, stable URLs, identity tokens and reviews all ask here.
 
-use domain::{AttemptId, Influence, InfluenceCause, JobId, NewDefault, Outcome, RunId, TrustLevel};
+use domain::replay::OldRule;
+use domain::{AttemptId, Influence, InfluenceCause, JobId, Outcome, RunId, TrustLevel};
 
 use crate::{ClusterState, JobView};
 
@@ -16,9 +17,9 @@ impl JobView {
     /// for their artifacts.
     #[must_use]
     pub fn is_restricted_by(&self, run: RunId, influence: &Influence) -> bool {
-        let repo = || self.repos().get(&self.runs().get(&run)?.repo?);
+        let repo = self.runs().get(&run).and_then(|run| run.repo).filter(|repo| self.repos().contains(repo));
         !influence.is_named_ref()
-            || repo().is_none_or(|repo| self.has_default(repo, NewDefault::BranchesLowerTrust))
+            || repo.is_none_or(|repo| !self.repo_follows(repo, OldRule::TrustedNamedRefs))
     }
 
     pub fn restricting_influences(&self, attempt: AttemptId) -> impl Iterator<Item = &Influence> {

@@ -54,7 +54,7 @@ macro_rules! job_view_tables {
             caches: Cache(::domain::CacheId => ::domain::CacheEntry),
             copies: Copies(::domain::Digest => ::domain::Copies),
             runner_images: RunnerImage(::domain::ImageKey => ::domain::RunnerImage),
-            recorded_edition: RecordedEdition(() => ::domain::Edition),
+            recorded_defaults: RecordedDefaults(() => ::domain::replay::Preset),
             prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
             influences: Influences(::domain::AttemptId => ::std::sync::Arc<[::domain::Influence]>),
             volume_generations: VolumeGeneration((::domain::RepoId, ::domain::NodeId, ::domain::VolumeScope) => u32),

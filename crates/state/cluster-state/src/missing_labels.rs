@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use domain::limits::{MAX_BATCH, MISSING_LABELS_MILLIS};
-use domain::{Capability, JobId, JobState, Labels, NewDefault, RepoId, Timestamp};
+use domain::replay::OldRule;
+use domain::{Capability, JobId, JobState, Labels, RepoId, Timestamp};
 
 use crate::ClusterState;
 
@@ -18,11 +19,9 @@ impl ClusterState {
     /// Returns whether the jobs of this repository fail when no node has had their labels for a day. Ad hoc jobs wait.
     pub(crate) fn expires_without_labels(&self, repo: Option<RepoId>) -> bool {
         let Some(repo) = repo else { return false };
-        !self.release.has(Capability::StrictEditions)
-            || self
-                .repos
-                .get(&repo)
-                .is_none_or(|repo| self.has_default(repo, NewDefault::MissingLabelsExpire))
+        !self.release.has(Capability::StrictPresets)
+            || !self.repos.contains(&repo)
+            || !self.repo_follows(repo, OldRule::EndlessWaitForLabels)
     }
 
     /// Returns the job's labels if it is a workflow job that has been queued for at least 24 hours.

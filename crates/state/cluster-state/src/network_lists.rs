@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 use std::sync::Arc;
 
+use domain::replay::OldRule;
 use domain::{
-    JobDefinition, JobId, ListTarget, ListedJobs, NetworkRule, NetworkRuleSource, NetworkRules, NewDefault,
-    Repo, RunId, StoredList, StoredMode, TrustLevel, names,
+    JobDefinition, JobId, ListTarget, ListedJobs, NetworkRule, NetworkRuleSource, NetworkRules, Repo, RunId,
+    StoredList, StoredMode, TrustLevel, names,
 };
 
 use crate::{ClusterState, JobView};
@@ -20,7 +21,7 @@ impl JobView {
         self.stored_network_rules(id.run, job).chain(of_workflows).collect()
     }
 
-    /// Returns the rules that come from administrators and from the repository's edition.
+    /// Returns the rules that come from administrators and from the rule against private addresses.
     fn stored_network_rules(&self, run: RunId, job: &JobDefinition) -> impl Iterator<Item = NetworkRule> {
         let lists = self.allow_lists_of_job(run, job).into_iter();
         let rules = lists.filter_map(|(target, list)| {
@@ -77,7 +78,7 @@ impl JobView {
     /// Returns the rule against private addresses. Exceptions add up, and the narrowest list with a mode decides.
     #[must_use]
     pub fn outsider_list(&self, repo: &Repo) -> StoredList {
-        self.outsider_list_over(repo.name.as_str(), self.has_default(repo, NewDefault::OutsidersStayPublic))
+        self.outsider_list_over(repo.name.as_str(), !repo.preset().follows(OldRule::OutsidersReachPrivate))
     }
 
     /// Like [`Self::outsider_list`], for a name or a prefix that need not have a repository.
@@ -94,7 +95,7 @@ impl JobView {
         StoredList { mode, hosts }
     }
 
-    /// Returns whether an administrator has made the rule against private addresses block, and not only the edition. A fork
+    /// Returns whether an administrator has made the rule against private addresses block, and not only the default. A fork
     /// must then be unable to escape it by asking for a node without a guard.
     #[must_use]
     pub fn requires_guard_for_outsiders(&self, repos: &str) -> bool {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use domain::replay::Preset;
 use domain::{
-    Capability, Edition, Notification, NotificationId, NotificationTarget, PersonId, PersonalMail, RepoId,
-    RuleRecord, RunId, person_of_rule, repo_rule_name, split_rule_name,
+    Capability, Notification, NotificationId, NotificationTarget, PersonId, PersonalMail, RepoId, RuleRecord,
+    RunId, person_of_rule, repo_rule_name, split_rule_name,
 };
 
 use crate::ClusterState;
@@ -43,7 +44,7 @@ impl ClusterState {
     /// Returns whether a person wants one kind of mail.
     #[must_use]
     pub fn wants_mail(&self, id: PersonId, choice: fn(&PersonalMail) -> Option<bool>) -> bool {
-        let is_default = self.release.has(Capability::MailInEveryEdition) || self.edition() >= Edition::V0_4;
+        let is_default = self.release.has(Capability::MailForEverybody) || self.preset() >= Preset::V0_4;
         self.personal_mail.get(&id).and_then(choice).unwrap_or(is_default)
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! Nobody gets more that way than a push would give them. A service token cannot push.
 
+use domain::replay::OldRule;
 use domain::{
-    Capability, IDENTITY_PERMISSION, JobId, NewDefault, Refusal, Repo, RepoId, Resource, Right, Run, Subject,
-    Token, TokenId,
+    Capability, IDENTITY_PERMISSION, JobId, Refusal, Repo, RepoId, Resource, Right, Run, Subject, TokenId,
 };
 
 use crate::ClusterState;
@@ -57,9 +57,8 @@ impl ClusterState {
         }
     }
 
-    /// Older repositories treat a service token like a developer, because programs may rely on that.
     fn cannot_push(&self, token: TokenId, repo: &Repo) -> bool {
-        repo.edition().has(NewDefault::TokensReadNoSecrets) && self.person_of_token(token).is_none()
+        !repo.preset().follows(OldRule::PushingTokens) && self.person_of_token(token).is_none()
     }
 
     /// Completes "the job is ..." if it gets anything that needs the right to push.
@@ -74,25 +73,6 @@ impl ClusterState {
         } else {
             (DOCKER.get(repo) && run.event.may_use(Resource::Engine)).then_some(ROOTFUL)
         }
-    }
-
-    /// Returns the service tokens with the right `submit` that can still reach secrets or root with code of their own,
-    /// because a repository has an old edition. Cost: O(tokens * repositories).
-    #[must_use]
-    pub fn tokens_that_reach_secrets(&self) -> Vec<&Token> {
-        let is_exposed = |(id, repo): &(&RepoId, &Repo)| {
-            let has_shell_with_secrets = SHELLS.get(repo) && !self.secrets_for(**id, None).is_empty();
-            let has_root = DOCKER.get(repo) && (SHELLS.get(repo) || TRIALS.get(repo));
-            !repo.edition().has(NewDefault::TokensReadNoSecrets) && (has_shell_with_secrets || has_root)
-        };
-        let mut tokens = self.tokens_of(None).filter(|(_, token)| token.right == Right::Submit).peekable();
-        if tokens.peek().is_none() {
-            return Vec::new();
-        }
-        let exposed = Vec::from_iter(self.repos.iter().filter(is_exposed).map(|(id, _)| Subject::Repo(*id)));
-        let reaches =
-            |token| exposed.iter().any(|repo| self.token_allows(token, Right::Submit, *repo).is_ok());
-        tokens.filter(|(id, _)| reaches(*id)).map(|(_, token)| token).collect()
     }
 
     /// Completes "the job is ..." if a shell would show secrets that the right to push does not give.

@@ -1,12 +1,12 @@
 //! Finds the protections that a change of settings lifts, by comparing the states before and after it. So no command
 //! needs to know what it lifts.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use domain::branches::may_include_more;
 use domain::{
-    Environment, ListedJobs, NewDefault, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList,
-    StoredMode, StoredSetting, WorkflowPolicy, names,
+    Environment, ListedJobs, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList, StoredMode,
+    StoredSetting, WorkflowPolicy, names,
 };
 
 use crate::options::{self, RepoChange};
@@ -95,9 +95,6 @@ pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<St
 #[must_use]
 pub fn protections_lifted_by_file(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     let mut lifted = lifted_protections(before, after);
-    if after.edition() < before.edition() && !before.repos.is_empty() {
-        lifted.push("new repositories get the defaults of an older edition".to_owned());
-    }
     for change in setting_changes(before, after) {
         match change.old.zip(change.new) {
             Some((
@@ -134,27 +131,20 @@ fn of_network_lists(before: &ClusterState, after: &ClusterState) -> Vec<String> 
 
 /// Compares what holds for the forks of the repositories that a pattern covers, also of those that are added later.
 fn of_outsider_lists(before: &ClusterState, after: &ClusterState, pattern: &str) -> Option<&'static str> {
-    let compare = |name: &str, blocks_by_default: bool| {
+    // The exceptions in a file that sets up a new cluster lift nothing.
+    let blocks_by_default = !before.repos.is_empty();
+    let compare = |name: &str| {
         let old = before.outsider_list_over(name, blocks_by_default);
         let new = after.outsider_list_over(name, blocks_by_default);
         let loses_guard =
             before.requires_guard_for_outsiders(name) && !after.requires_guard_for_outsiders(name);
         of_list(&old, Some(&new)).or(loses_guard.then_some("no longer keeps them off nodes without a guard"))
     };
-    // The exceptions in a file that sets up a new cluster lift nothing.
-    let has_repos = !before.repos.is_empty();
 
-    let mut defaults = BTreeMap::new();
     let listed = after.network_lists.iter().map(|(target, _)| target.repos.as_str());
-    for name in listed.chain([pattern]) {
-        defaults.insert(name, after.cluster_has(NewDefault::OutsidersStayPublic));
-    }
-    for (_, repo) in after.repos.iter() {
-        defaults.insert(repo.name.as_str(), after.has_default(repo, NewDefault::OutsidersStayPublic));
-    }
-
-    let mut covered = defaults.into_iter().filter(|(name, _)| names::matches(pattern, name));
-    covered.find_map(|(name, blocks_by_default)| compare(name, has_repos && blocks_by_default))
+    let repos = after.repos.iter().map(|(_, repo)| repo.name.as_str());
+    let all: BTreeSet<&str> = listed.chain([pattern]).chain(repos).collect();
+    all.into_iter().filter(|name| names::matches(pattern, name)).find_map(compare)
 }
 
 fn of_list(old: &StoredList, new: Option<&StoredList>) -> Option<&'static str> {
@@ -260,7 +250,6 @@ fn of_repo_in_file(after: &ClusterState, old: &RepoSettings, new: &RepoSettings)
     let gets_secrets = |shadow: Option<Shadow>| shadow.is_none_or(|shadow| shadow.has_secrets);
     let mut lifted = those_that_apply([
         (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
-        (new.repo.edition() < old.repo.edition(), "gets the defaults of an older edition"),
         (old.shadow.is_some() && new.shadow.is_none(), "leaves the shadow, so its jobs deploy"),
         (gets_secrets(new.shadow) && !gets_secrets(old.shadow), "gives secrets to its jobs"),
     ]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Capability, JobId, NewDefault};
+use domain::JobId;
 
 use crate::JobView;
 
@@ -31,9 +31,7 @@ pub struct MissingPermission {
     permission: ReadPermission,
     /// If so, no other token replaces the permission, because Troupe cannot check what that token may read.
     pub is_removed_by_policy: bool,
-    /// Whether the job may need no permission, because its repository may be public.
-    is_uncertain: bool,
-    /// False if the job may read anyway, with a warning.
+    /// False if the repository may be public. The job may then read anyway, with a warning.
     pub is_enforced: bool,
 }
 
@@ -41,11 +39,7 @@ impl MissingPermission {
     /// Returns the warning for a job that may read anyway.
     #[must_use]
     pub fn warning(self) -> String {
-        if self.is_uncertain {
-            return format!("{}; GitHub refuses such reads if the repository is private", self.cause_text());
-        }
-        let edition = NewDefault::ReadsNeedPermissions.since();
-        format!("{}; edition {edition} refuses such reads, as GitHub does", self.cause_text())
+        format!("{}; GitHub refuses such reads if the repository is private", self.cause_text())
     }
 
     fn cause_text(self) -> String {
@@ -65,7 +59,7 @@ impl JobView {
         let run = self.runs().get(&job.run)?;
         let repo = self.repos().get(&run.repo?)?;
         let is_private = *run.event.verified.as_ref()?.is_private;
-        if is_private == Some(false) || !self.release().has(Capability::ReadPermissions) {
+        if is_private == Some(false) {
             return None;
         }
         let name = permission.as_str();
@@ -75,12 +69,11 @@ impl JobView {
         let _violations = self.limit_permissions(&repo.name, &mut allowed);
         let is_removed_by_policy = allowed.is_empty();
         // Many public projects check out with `permissions: {}`, so a guess must not fail their builds.
-        let is_uncertain = is_private.is_none() && !is_removed_by_policy;
-        (!is_requested || is_removed_by_policy).then(|| MissingPermission {
+        let is_enforced = is_private.is_some() || is_removed_by_policy;
+        (!is_requested || is_removed_by_policy).then_some(MissingPermission {
             permission,
             is_removed_by_policy,
-            is_uncertain,
-            is_enforced: !is_uncertain && self.has_default(repo, NewDefault::ReadsNeedPermissions),
+            is_enforced,
         })
     }
 
@@ -88,7 +81,6 @@ impl JobView {
     /// job's own `permissions` to its node, because only that node sees which token a request has.
     #[must_use]
     pub fn policy_against_run_reads(&self, job: JobId) -> Option<MissingPermission> {
-        self.missing_permission(job, ReadPermission::Actions)
-            .filter(|missing| missing.is_enforced && missing.is_removed_by_policy)
+        self.missing_permission(job, ReadPermission::Actions).filter(|missing| missing.is_removed_by_policy)
     }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use domain::limits::KEY_WINDOW_MILLIS;
 use domain::planted_bugs::{Rule, is_lifted};
+use domain::replay::OldRule;
 use domain::{
     Capability, Delivery, DeliveryId, Event, EventKind, MAX_TAGS_AT_ONCE, MoveNews, MoveOrder, MoveSource,
-    NewDefault, RefClass, RefHistory, RefStep, RepoId, Timestamp,
+    RefClass, RefHistory, RefStep, RepoId, Timestamp,
 };
 
 use crate::ownership::owned_records;
@@ -149,14 +150,14 @@ impl ClusterState {
     /// Returns whether the tags among these moved refs must wait for a person.
     pub fn are_many_tags<'a>(&self, repo: RepoId, moved: impl IntoIterator<Item = &'a str>) -> bool {
         let tags = moved.into_iter().filter(|name| RefClass::from_name(name) == RefClass::Tag);
-        self.repo_has(repo, NewDefault::ManyTagsWait) && tags.count() > MAX_TAGS_AT_ONCE
+        !self.repo_follows(repo, OldRule::UnlimitedTags) && tags.count() > MAX_TAGS_AT_ONCE
     }
 
     /// Decides whether the report of a move is news for its ref.
     #[must_use]
     pub fn classify_move(&self, repo: RepoId, event: &Event, source: MoveSource, now: Timestamp) -> MoveNews {
         let Some(history) = self.ref_history(repo, &event.git_ref) else { return MoveNews::Move };
-        let builds_once = self.repo_has(repo, NewDefault::OneBuildPerPush);
+        let builds_once = !self.repo_follows(repo, OldRule::RepeatedPushes);
         let bodies_expire = !builds_once && self.release.has(Capability::BodiesExpire);
         // The delivery may be gone, but its id tells its time.
         let remembers_body = |delivery: DeliveryId| {

@@ -39,10 +39,10 @@ impl ClusterState {
         let was_cut_off = |needed: JobId| {
             self.jobs.get(&needed).and_then(Job::outcome).is_some_and(Outcome::is_failure)
                 && !self.reviews.contains(&needed)
-                && !self.is_repeatable(needed)
+                && !self.is_safe_to_run_twice(needed)
         };
         let is_unsafe = || {
-            !self.is_repeatable(id)
+            !self.is_safe_to_run_twice(id)
                 || self.needed_jobs(id).into_iter().flat_map(|id| self.with_members(id)).any(was_cut_off)
         };
         runs_steps && is_unsafe() && !is_lifted(Rule::RepeatsWait)

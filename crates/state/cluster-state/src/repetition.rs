@@ -1,7 +1,8 @@
 //! Which jobs are safe to run twice, and which must not run again unless somebody asks (docs/adr/0054).
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Amount, Effects, Job, JobId, JobState, NewDefault, NodeId, RunId};
+use domain::replay::OldRule;
+use domain::{Amount, Effects, Job, JobId, JobState, NodeId};
 
 use crate::{ClusterState, NodeProfile};
 
@@ -9,11 +10,6 @@ impl ClusterState {
     /// Returns whether two attempts of a job may run at the same time. Such a job goes on while its node has no lease.
     #[must_use]
     pub fn is_safe_to_run_twice(&self, id: JobId) -> bool {
-        self.run_has(id.run, NewDefault::SafeJobsGoOn) && self.is_repeatable(id)
-    }
-
-    /// Returns whether nothing in a job's definition speaks against running it twice.
-    pub(crate) fn is_repeatable(&self, id: JobId) -> bool {
         let Some((run, job)) = self.runs.get(&id.run).zip(self.jobs.get(&id)) else { return false };
         let mut job_and_groups = self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id));
         // A workflow that sets `retry` has said itself what may be repeated.
@@ -32,7 +28,7 @@ impl ClusterState {
         job.state == JobState::Running
             && job.environment.is_some()
             && !asks_for_retry
-            && self.run_has(id.run, NewDefault::LostDeploymentsEnd)
+            && !self.run_follows(id.run, OldRule::RetriedDeployments)
     }
 
     /// Returns whether giving up a silent node would only throw work away. That is so if all its jobs go on without
@@ -62,13 +58,5 @@ impl ClusterState {
     fn is_expanding(&self, node: NodeId) -> bool {
         let mut pending = self.pending_deliveries.iter().filter_map(|(id, ())| self.deliveries.get(id));
         pending.any(|delivery| matches!(delivery.state, domain::DeliveryState::Expanding { node: on, .. } if on == node))
-    }
-
-    /// Ad hoc runs have the cluster's edition.
-    pub fn run_has(&self, run: RunId, default: NewDefault) -> bool {
-        match self.repo_of(run) {
-            Some(repo) => self.repo_has(repo, default),
-            None => self.edition().has(default),
-        }
     }
 }

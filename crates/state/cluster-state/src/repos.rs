@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{
-    Capability, EventKind, Refusal, Release, Repo, RepoId, RepoName, SinceFormat, is_same_source, not_found,
-};
+use domain::{EventKind, Refusal, Repo, RepoId, RepoName, SinceFormat, is_same_source, not_found};
 use serde::{Deserialize, Serialize};
 
 use crate::ClusterState;
@@ -18,16 +16,6 @@ pub struct ForgeFacts {
     pub clone_url: String,
     pub is_public: bool,
     pub is_archived: SinceFormat<4, bool>,
-}
-
-impl ForgeFacts {
-    pub fn since(&self) -> Release {
-        if *self.is_archived {
-            Capability::InactiveRepos.release()
-        } else {
-            Capability::Connections.release()
-        }
-    }
 }
 
 impl ClusterState {

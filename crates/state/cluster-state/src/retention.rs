@@ -3,7 +3,7 @@
 use domain::limits::DAY_MILLIS;
 use domain::settings::SettingType;
 use domain::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, Values};
-use domain::{Capability, Edition, RunId, Timestamp};
+use domain::{Capability, RunId, Timestamp};
 
 use crate::ClusterState;
 
@@ -28,9 +28,9 @@ pub struct AgreedRetention {
 impl Retention {
     /// The number of days that means "as long as the run".
     pub const WITH_RUN: u64 = 36_500;
-    const BEFORE_0_4: Self =
-        Self { run_hours: 30 * 24, log_days: Self::WITH_RUN, artifact_days: Self::WITH_RUN };
-    const SINCE_0_4: Self = Self { run_hours: 400 * 24, log_days: 90, artifact_days: 90 };
+    const WITH_CHOSEN_RUNS: Self =
+        Self { run_hours: 0, log_days: Self::WITH_RUN, artifact_days: Self::WITH_RUN };
+    const DEFAULT: Self = Self { run_hours: 400 * 24, log_days: 90, artifact_days: 90 };
 
     fn read(value: impl Fn(&Setting<u64>) -> Option<u64>) -> Self {
         let [run_hours, log_days, artifact_days] =
@@ -48,19 +48,10 @@ impl Retention {
         .into()
     }
 
-    /// Returns the time of runs in the edition whose default is the longest.
-    #[must_use]
-    pub fn longest_run_hours(self) -> u64 {
-        if self.run_hours == 0 { Self::SINCE_0_4.run_hours } else { self.run_hours }
-    }
-
     /// Replaces each 0. Whoever has chosen a time for runs keeps their output that long, too.
     #[must_use]
-    pub fn with_defaults(self, state: &ClusterState) -> Self {
-        // Going back to an earlier edition must not delete a year of runs.
-        let is_new = state.edition() >= Edition::V0_4
-            || state.adopted_retention().run_hours == Self::SINCE_0_4.run_hours;
-        let default = if is_new && self.run_hours == 0 { Self::SINCE_0_4 } else { Self::BEFORE_0_4 };
+    pub fn with_defaults(self) -> Self {
+        let default = if self.run_hours == 0 { Self::DEFAULT } else { Self::WITH_CHOSEN_RUNS };
         let choose = |own, default| if own == 0 { default } else { own };
         Self {
             run_hours: choose(self.run_hours, default.run_hours),
@@ -69,10 +60,18 @@ impl Retention {
         }
     }
 
+    /// Returns a node's settings as it announces them, with the defaults filled in.
+    #[must_use]
+    pub fn fill_in(mut values: Values) -> Values {
+        let own = Self::read(|setting| u64::from_value(values.get(setting.name)?));
+        values.extend(own.with_defaults().to_values());
+        values
+    }
+
     /// Returns the longest time that this node or any other asks for.
     #[must_use]
     pub fn longest_in(self, state: &ClusterState) -> Self {
-        let own = self.with_defaults(state);
+        let own = self.with_defaults();
         let others = Self::read(|setting| Some(state.largest_setting(setting)));
         Self {
             run_hours: own.run_hours.max(others.run_hours),
@@ -95,18 +94,10 @@ impl Retention {
 }
 
 impl ClusterState {
-    /// Returns a node's settings as it announces them, with the defaults of this cluster.
-    #[must_use]
-    pub fn with_default_retention(&self, mut values: Values) -> Values {
-        let own = Retention::read(|setting| u64::from_value(values.get(setting.name)?));
-        values.extend(own.with_defaults(self).to_values());
-        values
-    }
-
     /// Returns whether nobody has chosen the times. Only then may history give way to a small disk.
     #[must_use]
     pub fn has_default_retention(&self) -> bool {
-        self.adopted_retention() == Retention::SINCE_0_4
+        self.adopted_retention() == Retention::DEFAULT
     }
 
     fn adopted_retention(&self) -> Retention {

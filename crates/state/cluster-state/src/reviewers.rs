@@ -1,10 +1,10 @@
 //! Decides who may review a job for its environment.
 
 use domain::planted_bugs::{Rule, is_lifted};
+use domain::replay::OldRule;
 use domain::{
-    ApprovalCause, Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault,
-    Person, PersonId, Principal, RefStep, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
-    wrong_state,
+    ApprovalCause, Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, Person,
+    PersonId, Principal, RefStep, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server, wrong_state,
 };
 
 use crate::options::HELD_SENDERS;
@@ -125,7 +125,7 @@ impl ClusterState {
         }
         let Some(repo) = run.repo.filter(|_| self.was_started_in_forge(id.run)) else { return Ok(()) };
         let is_strict =
-            self.repos.get(&repo).is_some_and(|repo| repo.edition().has(NewDefault::KnownReviewers));
+            self.repos.get(&repo).is_some_and(|repo| !repo.preset().follows(OldRule::UnknownReviewers));
         match person {
             Some(_) if self.has_unknown_pusher(repo, id.run) => refuse(
                 state,

@@ -24,7 +24,7 @@ pub struct RunIndex {
 struct TargetLine {
     repo: Option<RepoId>,
     target: u64,
-    /// Whether they have [`RunOrder::since`]. A long queue of an earlier edition must not hide those that do.
+    /// Whether they have [`RunOrder::since`]. A long queue from before release 0.7 must not hide those that do.
     is_ranked: bool,
 }
 

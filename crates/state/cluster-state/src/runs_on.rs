@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::{
-    Capability, FORKS_LABEL, JobDefinition, JobForm, JobId, JobState, Labels, Machine, MappedLabels,
-    NewDefault, Repo, Resources, Sizing,
+    FORKS_LABEL, JobDefinition, JobForm, JobId, JobState, Labels, Machine, MappedLabels, Repo, Resources,
+    Sizing,
 };
 
 use crate::ClusterState;
@@ -31,8 +31,7 @@ impl ClusterState {
 
     pub(crate) fn size_of_unsized_job(&self, size: &Machine, repo: Option<&Repo>) -> (Resources, Sizing) {
         let (resources, sizing) = size.size();
-        let has_fixed_size = self.release.has(Capability::StrictEditions)
-            && repo.is_some_and(|repo| !self.has_default(repo, NewDefault::FairSize));
+        let has_fixed_size = repo.is_some_and(|repo| self.has_fixed_job_size(repo));
         (resources, if has_fixed_size { Sizing { is_unsized: true, ..Sizing::default() } } else { sizing })
     }
 

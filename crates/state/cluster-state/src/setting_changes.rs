@@ -77,8 +77,8 @@ impl Comparison<'_> {
     }
 
     fn compare_cluster(&mut self) {
-        self.compare(self.changed_keys(|state| &state.recorded_edition), |state, ()| {
-            Some(StoredSetting::Edition(state.edition()))
+        self.compare(self.changed_keys(|state| &state.recorded_defaults), |state, ()| {
+            Some(StoredSetting::OldDefaults(state.preset()))
         });
         self.compare(self.changed_keys(|state| &state.connections), |state, name| {
             let settings = Box::new((*state.connections.get(name)?.settings).clone());

@@ -227,8 +227,8 @@ macro_rules! tables {
             /// Pools that follow the demand, by name.
             pools: Pool(::std::string::String => ::domain::Pool) of Cluster,
             machines: Machine(::domain::NodeName => ::domain::PoolMachine) of Cluster,
-            /// The cluster's edition. Read it with `ClusterState::edition`.
-            recorded_edition: RecordedEdition(() => ::domain::Edition) of Cluster,
+            /// Only for `replay`: the defaults that new repositories get.
+            recorded_defaults: RecordedDefaults(() => ::domain::replay::Preset) of Cluster,
             runner_images: RunnerImage(::domain::ImageKey => ::domain::RunnerImage) of Cluster,
             /// The scheduled backups on each peer's disk and in the bucket.
             backups: Backups(::domain::CopyLocation => ::std::sync::Arc<::domain::BackupFolder>) of Cluster,
@@ -283,7 +283,7 @@ macro_rules! tables {
             possible_repeats: PossibleRepeat(::domain::RunId => bool) of Run,
             /// Statements that somebody has deleted, and that segments may still hold. No segment before this entry does.
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,
-            /// The cluster's last release before 0.5, if that was newer than its edition. Switching the cluster removes it.
+            /// Only for `replay`: the cluster's last release before 0.5, if that was newer than its preset.
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
             /// The last moves of each ref, by its full name. A repository has at most [`domain::limits::MAX_REF_HISTORIES`].
             ref_histories: RefHistory((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<::domain::RefHistory>) of Repo,

@@ -4,9 +4,7 @@
 use std::collections::HashMap;
 use std::ops::Bound;
 
-use domain::{
-    Condition, Job, JobForm, JobId, JobState, NewDefault, NewRun, Outcome, RepoId, RunId, Timestamp,
-};
+use domain::{Condition, Job, JobForm, JobId, JobState, NewRun, Outcome, RepoId, RunId, Timestamp};
 
 use crate::ClusterState;
 
@@ -153,12 +151,7 @@ impl ClusterState {
     }
 
     /// Sets [`domain::NewJob::path_seconds`]. The proposer does that, so that a later release can estimate otherwise.
-    pub(crate) fn estimate_paths(&self, repo: RepoId, run: &mut NewRun, earlier: &EarlierJobs<'_>) {
-        // From edition 0.5, a single job competes with those of its event's other runs.
-        let is_alone = run.jobs.len() < 2 && !self.repo_has(repo, NewDefault::CurrentWorkFirst);
-        if is_alone {
-            return;
-        }
+    pub(crate) fn estimate_paths(&self, run: &mut NewRun, earlier: &EarlierJobs<'_>) {
         let times = Vec::from_iter(run.jobs.iter().map(|job| earlier.own_millis(&job.key, job.form)));
         // A new job may be the longest.
         let Some(longest) = times.iter().flatten().copied().max().filter(|millis| *millis > 0) else {

@@ -5,10 +5,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use domain::limits::SNAPSHOT_MILLIS;
+use domain::replay::OldRule;
 use domain::{
     AttemptDetails, AttemptId, Capability, DeliveryState, Effects, Event, EventKind, JobId, JobSpec,
-    KeyRecord, KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult,
-    TrustLevel, WarmUp, WarmUpWork,
+    KeyRecord, KeyTarget, MaterialKind, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult, TrustLevel,
+    WarmUp, WarmUpWork,
 };
 
 use crate::ClusterState;
@@ -92,7 +93,7 @@ impl ClusterState {
             |step: &StepResult| matches!(step.outcome, Some(Outcome::Succeeded | Outcome::Skipped));
         match attempt.outcome {
             Some(Outcome::Succeeded) => true,
-            Some(Outcome::Failed) if self.run_has(id.job.run, NewDefault::WarmFirstPushes) => {
+            Some(Outcome::Failed) if !self.run_follows(id.job.run, OldRule::NoWarmUps) => {
                 let setup = attempt.details.as_ref().and_then(|details| details.setup.as_ref());
                 let steps = setup.and_then(|setup| attempt.steps.get(..usize::from(setup.steps)));
                 steps.is_some_and(|steps| !steps.is_empty() && steps.iter().all(has_passed))
@@ -129,7 +130,7 @@ impl ClusterState {
     pub fn has_warm_ups(&self, repo: RepoId) -> bool {
         self.release.has(Capability::WarmUps)
             && self.repos.contains(&repo)
-            && self.repo_has(repo, NewDefault::WarmFirstPushes)
+            && !self.repo_follows(repo, OldRule::NoWarmUps)
             && !self.shadow_repos.contains(&repo)
             && self.check_active(Some(repo), "a warm-up").is_ok()
     }

@@ -101,8 +101,8 @@ capabilities! {
         Deployments,
         /// Nodes run jobs on the machines of a driver.
         Drivers,
-        /// The cluster and its repositories record their editions.
-        Editions,
+        /// The cluster and its repositories record which defaults they have.
+        Presets,
         /// The Docker engines of jobs keep their layers as caches.
         EngineLayers,
         /// Events record their sender's id and membership, merge conflicts, and the runs that led to them.
@@ -179,8 +179,8 @@ capabilities! {
         ShellsOutlastRetries,
         /// Statements can be deleted.
         StatementDeletion,
-        /// Every new default depends on the edition. Earlier releases gave some to all repositories.
-        StrictEditions,
+        /// Every new default depends on the preset. Earlier releases gave some to all repositories.
+        StrictPresets,
         /// Runs in shadow skip what is behind a deployment, start followers, and share nothing with real runs.
         StrictShadows,
         /// Nodes report their background tasks, and obstacles that only health shows.
@@ -193,10 +193,10 @@ capabilities! {
         WarmUps,
     }
     SIXTH {
-        /// Before edition 0.5, a webhook's body counts as repeated for a day only.
+        /// With a preset before 0.5, a webhook's body counts as repeated for a day only.
         BodiesExpire,
-        /// People get mail about their runs in every edition.
-        MailInEveryEdition,
+        /// People get mail about their runs with every preset.
+        MailForEverybody,
         /// A repository stores the options that have no field of their own.
         OptionTable,
         /// Peers test their links with large messages, and nodes report the faults of links and their overdue proofs.
@@ -223,6 +223,10 @@ capabilities! {
         KeptDownloads,
         /// Deleting a log sends the statuses again that may have quoted it.
         QuotedFailures,
+    }
+    SEVENTH {
+        /// Every repository has today's behaviour, and no old rule applies.
+        OneBehaviour,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Edition, RepoName, TrustLevel};
+use crate::{RepoName, TrustLevel};
 
 /// Which runs of a repository get a rootless engine. The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -37,11 +37,6 @@ pub enum DockerAccess {
 /// Why a job gets no engine. The message names the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DockerDenial {
-    #[error(
-        "{repo} has edition {edition}, whose jobs get no Docker engine; an administrator can change that with \
-         `troupe edition upgrade {repo}`"
-    )]
-    OldEdition { repo: RepoName, edition: Edition },
     #[error(
         "Docker is turned off for {repo}; an administrator can turn it on with \
          `troupe repo add {repo} --rootless-docker trusted`"

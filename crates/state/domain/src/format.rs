@@ -10,9 +10,9 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The highest format version that this build reads and writes. The first field added after a release raises
+/// The highest format version that this build reads and writes. Each release raises
 /// it by one. docs/operations/upgrade.md lists the versions and the commits that released them.
-pub const FORMAT: u8 = 6;
+pub const FORMAT: u8 = 7;
 /// The format version of release 0.1.
 pub const FIRST_FORMAT: u8 = 1;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, Event, Release, TokenId, TrustLevel};
+use crate::{Event, TokenId, TrustLevel};
 
 /// Something that has reached an attempt, directly or through another one, and is not its run's own code.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -38,17 +38,6 @@ pub enum InfluenceCause {
 }
 
 impl Influence {
-    /// Returns the influence as the nodes of a release can read it.
-    #[must_use]
-    pub fn for_release(&self, release: Release) -> Self {
-        match &self.cause {
-            InfluenceCause::NamedRef(commit) if !release.has(Capability::NamedRefInfluences) => {
-                Self { cause: InfluenceCause::Source(Arc::clone(commit)), level: self.level }
-            }
-            _ => self.clone(),
-        }
-    }
-
     #[must_use]
     pub fn is_named_ref(&self) -> bool {
         matches!(self.cause, InfluenceCause::NamedRef(_))

@@ -26,10 +26,11 @@ impl Release {
     pub const FOURTH: Self = Self { major: 0, minor: 4 };
     pub const FIFTH: Self = Self { major: 0, minor: 5 };
     pub const SIXTH: Self = Self { major: 0, minor: 6 };
+    pub const SEVENTH: Self = Self { major: 0, minor: 7 };
 
     /// A node does no work until its cluster has agreed on this release or a later one. So outside the state
     /// machine, code uses this release's capabilities without asking (docs/adr/0080).
-    pub const OLDEST_SUPPORTED: Self = Self::FOURTH;
+    pub const OLDEST_SUPPORTED: Self = Self::SIXTH;
 
     /// Returns the release of this build.
     #[must_use]
@@ -54,11 +55,10 @@ impl Release {
         self >= Self::OLDEST_SUPPORTED
     }
 
-    /// Returns the earliest release that a worker may have in a cluster that has agreed on this one. A worker of 0.3
-    /// reports no influences, so the peers would sign false statements about its jobs.
+    /// Returns the earliest release that a worker may have in a cluster that has agreed on this one.
     #[must_use]
     pub fn oldest_worker(self) -> Self {
-        self.min(Capability::Influences.release())
+        if self.has(Capability::OneBehaviour) { Self::SIXTH } else { self.min(Self::FOURTH) }
     }
 }
 

@@ -5,9 +5,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::planted_bugs::{Rule, is_lifted};
+use crate::replay::OldRule;
 use crate::{
-    AllowListError, Event, EventKind, NewDefault, PullRequest, Repo, RepoName, Shadow, SinceFormat,
-    VolumeScope, branches, limits, names,
+    AllowListError, Event, EventKind, PullRequest, Repo, RepoName, Shadow, SinceFormat, VolumeScope,
+    branches, limits, names,
 };
 
 /// How far a run is trusted, judged by who could have chosen its code or input. Ordered from least to most
@@ -154,9 +155,9 @@ pub struct VerifiedFacts {
     pub shadow: SinceFormat<4, Option<Shadow>>,
     /// The commit that the workflow files were read at. For a fork's pull request, it is one of the base branch.
     pub workflow_commit: SinceFormat<5, String>,
-    /// Whether the repository had [`crate::NewDefault::CommittedActions`] when the event was expanded.
+    /// Whether all files of an action named with `$/` come from the commit. False only in runs from before release 0.7.
     pub has_committed_actions: SinceFormat<5, bool>,
-    /// Whether it had [`crate::NewDefault::TokenAliases`] then.
+    /// Whether `secrets.GITEA_TOKEN` and similar names hold the job's token. False only in such runs.
     pub has_token_aliases: SinceFormat<5, bool>,
     /// Whether the repository was private then, both here and in its forge. None if that was not known.
     pub is_private: SinceFormat<5, Option<bool>>,
@@ -436,7 +437,7 @@ impl Repo {
     #[must_use]
     pub fn forge_protected_branches(&self) -> &[String] {
         let follows =
-            self.trust.protected_refs.is_empty() && self.edition().has(NewDefault::ForgeStateCounts);
+            self.trust.protected_refs.is_empty() && !self.preset().follows(OldRule::IgnoredForgeState);
         if follows { &self.trust.forge_protected_branches } else { &[] }
     }
 

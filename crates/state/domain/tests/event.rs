@@ -1,6 +1,6 @@
 //! The names and stored numbers of the kinds of event.
 
-use domain::{EventKind, Release};
+use domain::EventKind;
 
 #[test]
 fn each_kind_has_a_name_of_its_own_and_keeps_its_number() {
@@ -8,6 +8,4 @@ fn each_kind_has_a_name_of_its_own_and_keeps_its_number() {
         assert_eq!((*kind as usize, EventKind::from_name(kind.as_str())), (number, Some(*kind)));
     }
     assert_eq!((EventKind::WorkflowRun as u8, EventKind::ProjectColumn as u8), (6, 34));
-    assert_eq!(EventKind::WorkflowRun.since(), Release::FIRST);
-    assert_eq!(EventKind::PullRequestTarget.since(), Release::SECOND);
 }

@@ -202,11 +202,7 @@ fn describe<'a>(
                 ),
             )
         }
-        C::SwitchEdition(switch) => {
-            let repos = switch.repos.iter().filter_map(|id| state.repos.get(id));
-            let names = Vec::from_iter(repos.map(|repo| repo.name.as_str())).join(",");
-            ("edition.switch", format!("{} cluster={} {names}", switch.to, switch.includes_cluster))
-        }
+        C::SwitchPreset(switch) => switch.describe(state),
         C::PutJobSchedule(put) => ("schedule.put", format!("{} {}", put.name, put.cron)),
         C::RemoveJobSchedule(remove) => ("schedule.remove", remove.name.to_string()),
         C::RefreshImages(_) => ("image.refresh", String::new()),

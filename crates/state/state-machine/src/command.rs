@@ -32,7 +32,7 @@ use crate::{
     RerunJobs, Reseal, ResealShared, Reserve, RestoreRuns, ResumeRun, RetireMachine, ReviewJob,
     RevokeOwnToken, RevokeToken, RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain,
     SetProtectedBranches, SetPublic, SetRepoOptions, SetShadow, SetTime, SignIn, StartRerun, StartRollback,
-    StatementsErased, StoreSecret, StoreVariable, SubmitRun, SwitchEdition, SwitchRepo, SwitchWorkflow, Tick,
+    StatementsErased, StoreSecret, StoreVariable, SubmitRun, SwitchPreset, SwitchRepo, SwitchWorkflow, Tick,
     TickJobSchedule, Unplace, UpdateLinkedRepo, UseCache,
 };
 
@@ -188,7 +188,7 @@ commands! {
             RetireMachine, ForgetMachine, ReportPool,
         }
         FOURTH {
-            SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun,
+            SwitchPreset, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun,
             StoreSecret, DeleteSecret, StoreVariable, DeleteVariable, AddInfluences, SwitchRepo, SwitchWorkflow,
             MountVolumes, BindGroups, AcceptForgeDispatch, MoveRefs, SetProtectedBranches, SetShadow, ContinueRunNumbers,
             DeleteRun, DeleteLogs, DeleteRunArtifact, ChooseMail, ClosePullRequest, DeploymentSent,

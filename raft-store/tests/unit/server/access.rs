@@ -108,14 +108,10 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     ] {
         check(&mut link, secret, command, expected).await?;
     }
-    // Older releases forward commands without a token, and requests about members can change them too.
-    // Neither way may bypass the check.
+    // Neither the obsolete request without a token nor a request about members may bypass the check.
     let evil = vec![Arc::new(new_token("evil", "troupe_evil", Right::Admin))];
     let answer = ask(&mut link, &Request::Propose(evil)).await?;
-    assert!(
-        matches!(&answer, Response::ProposalResult(all) if matches!(all[..], [ProposalResult::NotLeader])),
-        "{answer:?}"
-    );
+    assert!(matches!(answer, Response::Failed(_)), "{answer:?}");
     assert!(!has_evil(&node.store.state()));
     let remove = || MembersRequest::Remove(NodeId(ME));
     for (request, words) in [

@@ -51,7 +51,6 @@ impl Alone {
             cluster_addr: addr.clone(),
             seeds: Vec::new(),
             bootstrap_expect,
-            edition: None,
             tasks: Default::default(),
             transport: Arc::new(Dialer::new(mine.clone())),
             incoming: Box::new(incoming),

@@ -37,7 +37,7 @@ async fn command_is_refused_until_every_node_supports_it() -> Result {
     let mut link = follower.open(&node.addr, Some((ME, "me"))).await?;
     let batch = vec![later(), register(ME, "me", "0.1.1"), later()];
     let batch = batch.into_iter().map(std::sync::Arc::new).collect();
-    wire::send(&mut link.stream, &Request::Propose(batch)).await?;
+    wire::send(&mut link.stream, &Request::ProposeFor(vec![(None, batch)])).await?;
     let answer = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream)).await??;
     let Response::ProposalResult(answers) = answer else { return Err(format!("{answer:?}").into()) };
     assert!(

@@ -81,7 +81,7 @@ async fn snapshot_elsewhere(dir: &std::path::Path) -> Result<(SnapshotMetaOf<Typ
         cluster: ClusterId(5),
         token: TokenId(1),
         token_hash: [7; 32],
-        edition: None.into(),
+        old_defaults: None.into(),
     });
     let payload = EntryPayload::Normal(Proposal::new(Entry::new(Timestamp(1), command)));
     let entry = EntryOf::<TypeConfig>::new(LogId::new_term_index(1, 9), payload);

@@ -23,7 +23,7 @@ pub(super) fn flakes_are_bounded(state: &ClusterState) -> Check {
 /// K-2: a job that was retried for flaky tests is safe to run twice.
 pub(super) fn retried_jobs_are_repeatable(state: &ClusterState) -> Check {
     for (id, job) in state.jobs.iter() {
-        if state.flaky_attempt(*id, job).is_some() && !state.is_repeatable(*id) {
+        if state.flaky_attempt(*id, job).is_some() && !state.is_safe_to_run_twice(*id) {
             return violation("K-2", format!("job {id} was retried, but is not safe to run twice"));
         }
     }

@@ -1,15 +1,13 @@
 //! The options of a repository. `table` has a row for each. Storage, the API, the command line, the forms, the settings
 //! file, the audit log and the reference all follow those rows (docs/adr/0092).
 
-mod editions;
 mod released_fields;
 mod row;
 mod storage;
 mod table;
 
-pub use editions::{EditionChange, change_names, changes_in_edition, in_edition};
-pub use row::{Change, Lift, Literal, NewSource, OptionType, RepoChange, RepoOption, Row};
-pub use storage::{encode, inherit, release_of_keys, store, write_defaults};
+pub use row::{Lift, Literal, NewSource, OptionType, RepoChange, RepoOption, Row};
+pub use storage::{encode, inherit, release_of_keys, store};
 pub use table::*;
 
 pub fn all() -> impl Iterator<Item = &'static Row> {

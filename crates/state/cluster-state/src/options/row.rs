@@ -3,7 +3,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use domain::{Edition, Release, Repo};
+use domain::{Release, Repo};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -16,14 +16,13 @@ pub struct Row {
     pub field: Field,
     pub(super) since: Release,
     default: Literal,
-    pub(super) changes: &'static [Change],
     pub(super) new_source: NewSource,
     protection: Option<Protection>,
     flag: Option<&'static str>,
 }
 
 /// A value in the table.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Literal {
     Flag(bool),
     Number(u32),
@@ -34,17 +33,6 @@ pub enum Literal {
     NoList,
     /// A list with the repositories of the same owner, once the repository shares its actions.
     SameOwner,
-}
-
-/// An edition that gives an option another default.
-#[derive(Debug, Clone, Copy)]
-pub struct Change {
-    pub edition: Edition,
-    pub default: Literal,
-    /// Names the change in the API. Clients depend on these names.
-    pub name: &'static str,
-    /// Says what holds from that edition on.
-    pub description: &'static str,
 }
 
 /// What happens to an option when the clone URL changes to that of another repository, to which other people may push.
@@ -126,7 +114,6 @@ impl<T: OptionType> RepoOption<T> {
             field: Field::new(key, T::SHAPE, label, help),
             since,
             default: T::DEFAULT,
-            changes: &[],
             new_source: NewSource::Resets,
             protection: None,
             flag: None,
@@ -144,13 +131,6 @@ impl<T: OptionType> RepoOption<T> {
     #[must_use]
     pub const fn default(mut self, default: Literal) -> Self {
         self.row.default = default;
-        self
-    }
-
-    /// Lists the editions that have another default, oldest first.
-    #[must_use]
-    pub const fn changed_by(mut self, changes: &'static [Change]) -> Self {
-        self.row.changes = changes;
         self
     }
 
@@ -235,27 +215,20 @@ impl Row {
     }
 
     #[must_use]
-    pub fn default_in(&self, edition: Edition) -> Literal {
-        let last = self.changes.iter().rfind(|change| change.edition <= edition);
-        last.map_or(self.default, |change| change.default)
+    pub fn default_value(&self) -> Literal {
+        self.default
     }
 
     /// Returns the help for the reference. It also says what the default is, and who may change the option.
     #[must_use]
     pub fn reference(&self) -> String {
-        let changes = self.changes.iter().rev();
-        let mut defaults = Vec::from_iter(
-            changes.map(|change| format!("{} from edition {} on", change.default, change.edition)),
-        );
-        defaults.push(self.default.to_string());
-
         let editors =
             if self.field.editor == Editor::Maintainer { " Maintainers may change it." } else { "" };
         let limit = match self.field.shape {
             Shape::Number(limit) => format!(" At most {limit}."),
             _ => String::new(),
         };
-        format!("{}{limit} Default: {}.{editors}", self.field.help, defaults.join(", else "))
+        format!("{}{limit} Default: {}.{editors}", self.field.help, self.default)
     }
 
     /// Returns the effect of a change that lifts the option's protection.

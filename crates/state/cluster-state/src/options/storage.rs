@@ -1,12 +1,24 @@
 //! Reads and writes the options in a repository's record.
 //!
-//! An option is an entry of `Repo::options`, and has none while it has its edition's default. So a new row changes no
+//! An option is an entry of `Repo::options`, and has none while it has its default. So a new row changes no
 //! stored data. Only the options of releases up to 0.5 have fields, into which their defaults are written.
 
-use domain::{Capability, Edition, Release, Repo};
+use domain::{Capability, Release, Repo, RepoName, Sealed};
 use serde_json::Value;
 
 use super::{NewSource, Row, all, find, released_fields};
+use crate::{ClusterState, replay};
+
+impl ClusterState {
+    /// Creates the record of a new repository, in which every option has its default.
+    #[must_use]
+    pub fn new_repo(&self, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Repo {
+        let mut repo = Repo::new(name, clone_url, webhook_secret);
+        *repo.recorded_defaults = Some(self.preset());
+        replay::write_defaults(&mut repo, self.preset());
+        repo
+    }
+}
 
 impl Row {
     /// Returns the value that applies to the repository.
@@ -38,18 +50,12 @@ impl Row {
     }
 
     fn default_for(&self, repo: &Repo) -> Value {
-        self.default_in(repo.edition()).value(repo)
+        replay::default_in(self, repo.preset()).value(repo)
     }
 
     /// Returns whether the option's default is written into the record, instead of being looked up.
-    pub(super) fn stores_its_default(&self, repo: &Repo) -> bool {
+    pub(crate) fn stores_its_default(&self, repo: &Repo) -> bool {
         !self.field.is_optional && released_fields::read(repo, self.key()).is_some()
-    }
-
-    fn write_default(&self, repo: &mut Repo, edition: Edition) {
-        if self.stores_its_default(repo) {
-            self.set(repo, &self.default_in(edition).value(repo));
-        }
     }
 }
 
@@ -77,13 +83,6 @@ pub fn store(repo: &mut Repo, key: &str, entry: Option<&str>) {
 pub fn release_of_keys<'a>(keys: impl Iterator<Item = &'a String>) -> Release {
     let first = Capability::OptionTable.release();
     keys.map(|key| find(key).map_or(first, |row| row.since.max(first))).max().unwrap_or_default()
-}
-
-/// Gives a new record the defaults of an edition.
-pub fn write_defaults(repo: &mut Repo, edition: Edition) {
-    for row in all() {
-        row.write_default(repo, edition);
-    }
 }
 
 /// Gives a new record the options of the record that it replaces, as far as they pass on.

@@ -1,14 +1,14 @@
 //! The table of a repository's options. docs/internals/add-a-setting.md says how to add one.
 //!
-//! Never change the key, flag, type or defaults of a released row. Programs rely on them, and so do old logs.
+//! Never change the key, flag or type of a released row, because programs rely on them. Old logs also rely on its
+//! default, so a new default needs a migration.
 
-use domain::Edition::{V0_3, V0_4, V0_5, V0_6};
 use domain::Release;
 
 use super::Lift::{Becomes, When};
 use super::Literal::*;
 use super::NewSource::{Keeps, KeepsIfOff};
-use super::{Change, RepoOption, Row};
+use super::{RepoOption, Row};
 use crate::protections::{fetches_more, holds_fewer_senders, shares_with_more, trusts_more_refs};
 
 macro_rules! options {
@@ -30,12 +30,7 @@ options! {
         )
         .for_maintainers()
         .on_new_source(KeepsIfOff)
-        .changed_by(&[Change {
-            edition: V0_5,
-            default: Flag(true),
-            name: "reuse_setup",
-            description: "jobs reuse set-ups and compiled code of the last day (--reuse-setup)",
-        }]);
+        .default(Flag(true));
 
         RETRY_FLAKY: bool = RepoOption::new(
             "retry_flaky",
@@ -73,12 +68,7 @@ options! {
         )
         .flag("build-merge")
         .on_new_source(Keeps)
-        .changed_by(&[Change {
-            edition: V0_3,
-            default: Flag(true),
-            name: "build_merge",
-            description: "pull requests are built as merged into their base (--build-merge)",
-        }]);
+        .default(Flag(true));
 
         COMBINED_STATUS: bool = RepoOption::new(
             "combined_status",
@@ -87,12 +77,7 @@ options! {
             "Send the commit status `troupe`, which covers all workflows of a commit.",
         )
         .on_new_source(Keeps)
-        .changed_by(&[Change {
-            edition: V0_5,
-            default: Flag(true),
-            name: "combined_status",
-            description: "each commit has one status for all its workflows (--combined-status)",
-        }]);
+        .default(Flag(true));
 
         JOB_STATUSES: bool = RepoOption::new(
             "job_statuses",
@@ -101,12 +86,7 @@ options! {
             "Send a commit status for each job too, so that single jobs can be required.",
         )
         .on_new_source(Keeps)
-        .changed_by(&[Change {
-            edition: V0_4,
-            default: Flag(true),
-            name: "job_statuses",
-            description: "each job has a commit status of its own (--job-statuses)",
-        }]);
+        .default(Flag(true));
 
         SHARES_STATUS_NAMES: bool = RepoOption::new(
             "shares_status_names",
@@ -116,12 +96,7 @@ options! {
         )
         .flag("share-status-names")
         .on_new_source(Keeps)
-        .changed_by(&[Change {
-            edition: V0_3,
-            default: Flag(true),
-            name: "share_status_names",
-            description: "statuses of a merge queue are named like those of pull requests (--share-status-names)",
-        }]);
+        .default(Flag(true));
 
         QUOTE_FAILURES: String = RepoOption::new(
             "quote_failures",
@@ -172,12 +147,7 @@ options! {
         .flag("held-sender")
         .on_new_source(Keeps)
         .protects(When(holds_fewer_senders), "no longer holds the runs of all senders that it has listed")
-        .changed_by(&[Change {
-            edition: V0_6,
-            default: List(&["Copilot", "copilot-swe-agent[bot]", "anthropic-code-agent[bot]", "openai-code-agent[bot]"]),
-            name: "held_senders",
-            description: "the runs of GitHub's coding agents wait for approval (--held-sender)",
-        }]);
+        .default(List(&["Copilot", "copilot-swe-agent[bot]", "anthropic-code-agent[bot]", "openai-code-agent[bot]"]));
 
         APPROVE_PUBLIC_TARGETS: bool = RepoOption::new(
             "approve_public_targets",
@@ -187,12 +157,7 @@ options! {
         )
         .on_new_source(Keeps)
         .protects(Becomes(Flag(false)), "runs pull_request_target with secrets for anybody's pull request")
-        .changed_by(&[Change {
-            edition: V0_6,
-            default: Flag(true),
-            name: "approve_public_targets",
-            description: "in a public repository, pull_request_target waits for approval (--approve-public-targets)",
-        }]);
+        .default(Flag(true));
 
         PROTECTED_REFS: Vec<String> = RepoOption::new(
             "protected_refs",
@@ -211,12 +176,7 @@ options! {
             "Give protected refs their own named volumes, and give outside events none.",
         )
         .protects(Becomes(Flag(false)), "shares volumes between branches and protected refs")
-        .changed_by(&[Change {
-            edition: V0_3,
-            default: Flag(true),
-            name: "separate_volumes",
-            description: "protected refs have their own volumes, which start empty (--separate-volumes)",
-        }]);
+        .default(Flag(true));
 
         ROOTLESS_DOCKER: String = RepoOption::new(
             "rootless_docker",
@@ -229,12 +189,7 @@ options! {
         .optional()
         .on_new_source(KeepsIfOff)
         .protects(Becomes(Text("all")), "gives a Docker engine to forks and outside events")
-        .changed_by(&[Change {
-            edition: V0_4,
-            default: Text("trusted"),
-            name: "rootless_docker",
-            description: "jobs get a rootless Docker engine, except those for forks and outside events (--rootless-docker)",
-        }]);
+        .default(Text("trusted"));
 
         DOCKER: bool = RepoOption::new(
             "docker",
@@ -276,12 +231,7 @@ options! {
         )
         .flag("submodule")
         .protects_in_files(When(fetches_more), "fetches other repositories with its credentials")
-        .changed_by(&[Change {
-            edition: V0_3,
-            default: EmptyList,
-            name: "listed_submodules",
-            description: "the stored credentials fetch only the submodules that are listed (--submodule)",
-        }]);
+        .default(EmptyList);
 
         SHARES_ACTIONS: bool = RepoOption::new(
             "shares_actions",
@@ -302,11 +252,6 @@ options! {
         )
         .flag("share-with")
         .protects_in_files(When(shares_with_more), "lets other repositories read its actions")
-        .changed_by(&[Change {
-            edition: V0_3,
-            default: SameOwner,
-            name: "listed_action_users",
-            description: "only repositories of the same owner may use its actions (--share-with)",
-        }]);
+        .default(SameOwner);
     }
 }

@@ -5,8 +5,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use domain::{
-    Capability, Condition, Effects, Event, JOBS_PER_TURN, JobForm, JobId, MIN_JOB_SECONDS, NewJob, NewRun,
-    Outcome, QueueHints, RepoId, UNKNOWN_JOB_SECONDS,
+    Condition, Event, JOBS_PER_TURN, JobForm, JobId, MIN_JOB_SECONDS, NewJob, NewRun, Outcome, QueueHints,
+    RepoId, UNKNOWN_JOB_SECONDS,
 };
 use siphasher::sip::SipHasher13;
 
@@ -39,12 +39,10 @@ impl ClusterState {
         let mut times = Vec::new();
         for run in runs.iter_mut() {
             let earlier = EarlierJobs::before(self, run.id, Some(repo), &run.path);
-            self.estimate_paths(repo, run, &earlier);
+            self.estimate_paths(run, &earlier);
             times.push(job_seconds(run, &earlier));
         }
-        if !self.release.has(Capability::RunOrder) {
-            return;
-        }
+
         let sum_if_small =
             |times: &Vec<u64>| if times.len() <= JOBS_PER_TURN { times.iter().sum::<u64>() } else { 0 };
         let small_seconds: u64 = times.iter().map(sum_if_small).sum();
@@ -57,9 +55,6 @@ impl ClusterState {
                 targets: self.order_targets(repo, event, run),
             };
             *run.hints = Some(Arc::new(hints));
-            if !self.release.has(Capability::JobEffects) {
-                run.jobs.iter_mut().for_each(|job| *job.effects = Effects::None);
-            }
         }
     }
 

@@ -101,8 +101,8 @@ impl fmt::Display for WaitReason {
             ),
             Self::OlderWorkers { needed } => write!(
                 f,
-                "its run's edition or SHA-256 commit needs release {needed}, and all matching workers have an earlier \
-                 one; upgrade them or their machine image"
+                "its run needs release {needed}, and all matching workers have an earlier one; \
+                 upgrade them or their machine image"
             ),
             Self::NoNetworkGuard => f.write_str(
                 "it has an allow-list of hosts, which no matching node can enforce; that needs release 0.5, Docker and \

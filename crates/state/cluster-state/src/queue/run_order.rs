@@ -1,8 +1,8 @@
 //! Says who waits for a run, and why its jobs stand where they do (docs/adr/0088).
 
 use domain::{
-    Condition, EventKind, FAILED_HEAD_START_MILLIS, Job, JobForm, JobId, NewDefault, RefClass, Run, RunId,
-    RunOrder, Timestamp, TrustLevel, Urgency, jobs_per_turn,
+    Condition, EventKind, FAILED_HEAD_START_MILLIS, Job, JobForm, JobId, RefClass, Run, RunId, RunOrder,
+    Timestamp, TrustLevel, Urgency, jobs_per_turn,
 };
 
 use super::hints::text_hash;
@@ -90,10 +90,9 @@ impl JobView {
         let Some((run, order)) = self.runs().get(&id).zip(self.run_orders().get(&id)) else {
             return reserved;
         };
-        let has_edition = run.repo.is_some_and(|repo| self.repo_has(repo, NewDefault::CurrentWorkFirst));
         // An urgent run may have to wait for a deployment, or for the clean-up of a cancelled run.
         let may_hold_up_others = order.keeps_order() || run.cancel_requested;
-        if has_edition && job.sizing.has_idle_cpus && !may_hold_up_others {
+        if run.repo.is_some() && job.sizing.has_idle_cpus && !may_hold_up_others {
             order.urgency.cpu_weight_millis(reserved)
         } else {
             reserved
@@ -137,8 +136,7 @@ impl ClusterState {
         })
     }
 
-    /// Returns the `ranks_from` that each unstarted job of a run must have. Empty if the run has the order of an
-    /// edition before 0.5.
+    /// Returns the `ranks_from` that each unstarted job of a run must have. Empty under `OldRule::ArrivalOrder`.
     #[must_use]
     pub fn job_ranks(&self, id: RunId) -> Vec<(JobId, Timestamp)> {
         let Some((run, order)) = self.runs.get(&id).zip(self.run_orders.get(&id)) else { return Vec::new() };

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use domain::replay::OldRule;
 use domain::{
-    Condition, Event, EventKind, Job, JobForm, JobId, JobResult, NewDefault, Outcome, Repo, RepoId, Run,
-    RunId, RunResult, StatusResult,
+    Condition, Event, EventKind, Job, JobForm, JobId, JobResult, Outcome, Repo, RepoId, Run, RunId,
+    RunResult, StatusResult,
 };
 
 use super::names::{hash_name, hash_text, status_name};
@@ -95,7 +96,7 @@ impl ClusterState {
             outcome: run.outcome,
             is_failing: self.failing_runs.contains(&id)
                 || run.outcome.is_none()
-                    && self.run_has(id, NewDefault::EarlyFailure)
+                    && !self.run_follows(id, OldRule::LateFailures)
                     && self.is_excused_on_ref(id),
             is_declined: run.event.is_among_many_tags()
                 && run.outcome == Some(Outcome::Cancelled)

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{JobId, NewDefault, Repo, RepoId, RunId, RunResult, StatusKey, StatusResult};
+use domain::replay::OldRule;
+use domain::{JobId, Repo, RepoId, RunId, RunResult, StatusKey, StatusResult};
 
 use super::names::{hash_name, name_with_workflow, status_name};
 use super::works::{works_of, worst};
@@ -51,13 +52,12 @@ impl ClusterState {
     }
 
     /// Returns the further status that a workflow has under its path, if the same event has started another workflow of its
-    /// name. Only editions before 0.4 have it, and their branches may require it.
+    /// name. Only [`OldRule::PathStatuses`] has it.
     #[must_use]
     pub fn path_status(&self, id: RunId, job: Option<u16>) -> Option<CommitStatus> {
         let run = self.runs.get(&id).filter(|run| !run.name.is_empty())?;
         let (repo_id, commit) = self.reported_commit(id)?;
-        let repo =
-            self.repos.get(&repo_id).filter(|repo| !repo.edition().has(NewDefault::OneStatusPerName))?;
+        let repo = self.repos.get(&repo_id).filter(|repo| repo.preset().follows(OldRule::PathStatuses))?;
         let (of_file, others): (Vec<_>, Vec<_>) =
             self.results_of_commit(repo_id, commit).into_iter().partition(|other| other.path == run.path);
         others.iter().find(|other| other.name == run.name && other.delivery == run.delivery)?;

@@ -274,7 +274,7 @@ pub struct CommitNotice {
     pub fence: Fence,
     /// Whether the status waits for a better token.
     pub is_refused: bool,
-    /// Set for the further status that a workflow has under its path in editions before 0.4.
+    /// Set for the further status that a workflow has under its path under `OldRule::PathStatuses`.
     pub of_path: Option<PathStatus>,
 }
 

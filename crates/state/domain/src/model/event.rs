@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, DeliveryId, Release, Shadow, SinceFormat, VerifiedFacts};
+use crate::{DeliveryId, Shadow, SinceFormat, VerifiedFacts};
 
 /// The normalised event of a delivery.
 #[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
@@ -293,12 +293,6 @@ impl EventKind {
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
-    }
-
-    /// Returns the release that introduced this kind.
-    #[must_use]
-    pub fn since(self) -> Release {
-        if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Capability::FullEvents.release() }
     }
 
     /// Returns whether somebody has asked for the event's runs.

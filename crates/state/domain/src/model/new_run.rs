@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Capability, Labels, PinnedAction, Release, Requirements, Resources, Retry, SinceFormat, SpecBytes,
-};
+use crate::{Labels, PinnedAction, Requirements, Resources, Retry, SinceFormat, SpecBytes};
 
 /// A run to be created, from a delivery's expansion or from an ad hoc submission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,43 +70,10 @@ impl NewJob {
 }
 
 impl NewJob {
-    /// Returns None if every supported release can read the job.
-    #[must_use]
-    pub fn needed_release(&self) -> Option<Release> {
-        (*self.effects != Effects::None || *self.has_empty_environment)
-            .then_some(Capability::JobEffects.release())
-    }
-
     /// Returns what the job adds to the size of its run, besides its specification.
     #[must_use]
     pub fn own_bytes(&self) -> usize {
         self.contexts.len() + self.network.as_deref().map_or(0, crate::NetworkRules::host_bytes)
-    }
-}
-
-/// Returns an error message if a job has allow-lists that `release` cannot store. Dropping them instead would let
-/// the job connect anywhere.
-fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
-    let job = jobs.iter().find(|job| !release.has(Capability::NetworkRules) && job.network.is_some())?;
-    Some(format!(
-        "job {:?} has x-troupe.network, which needs release 0.5 on all nodes: finish the upgrade",
-        job.key
-    ))
-}
-
-fn drop_unsupported_hints(jobs: &mut [NewJob], release: Release) {
-    for job in jobs.iter_mut().filter(|_| !release.has(Capability::JobEffects)) {
-        *job.has_empty_environment = false;
-    }
-}
-
-impl JobDecision {
-    /// Returns a failure instead if nodes of `release` cannot read one of the jobs.
-    #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        let Self::Become { jobs, .. } = &mut self else { return self };
-        drop_unsupported_hints(jobs, release);
-        find_unsupported_job(jobs, release).map_or(self, |reason| Self::Fail { reason })
     }
 }
 
@@ -161,16 +126,6 @@ impl NewRun {
             warnings: SinceFormat::default(),
             actions: SinceFormat::default(),
             hints: SinceFormat::default(),
-        }
-    }
-
-    /// Returns a failed run instead if nodes of `release` cannot read one of the jobs.
-    #[must_use]
-    pub fn for_release(mut self, release: Release) -> Self {
-        drop_unsupported_hints(&mut self.jobs, release);
-        match find_unsupported_job(&self.jobs, release) {
-            Some(error) => Self { name: self.name, ..Self::failed(self.id, self.path, error) },
-            None => self,
         }
     }
 }

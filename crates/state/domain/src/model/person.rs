@@ -5,10 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAX_GROUPS, MAX_NAME_BYTES};
-use crate::{
-    Capability, Fence, PersonId, Refusal, Release, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId,
-    invalid,
-};
+use crate::{Fence, PersonId, Refusal, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId, invalid};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Person {
@@ -41,14 +38,6 @@ impl Profile {
     #[must_use]
     pub fn right_for(&self, repo: RepoId) -> Option<Right> {
         self.roles.binary_search_by_key(&repo, |(id, _)| *id).ok().map(|at| self.roles[at].1)
-    }
-
-    pub fn since(&self) -> Release {
-        if self.mail.is_empty() {
-            Capability::Connections.release()
-        } else {
-            Capability::PersonalMail.release()
-        }
     }
 
     pub fn check(&self) -> Result<(), Refusal> {

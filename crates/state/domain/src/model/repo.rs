@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::replay::Preset;
 use crate::{
-    CloneCredential, Edition, Fence, ForgeAccess, Labels, RepoName, RootlessDocker, Sealed, SinceFormat,
-    Timestamp, TrustSettings,
+    CloneCredential, Fence, ForgeAccess, Labels, RepoName, RootlessDocker, Sealed, SinceFormat, Timestamp,
+    TrustSettings,
 };
 
 /// A new option needs no field here. It is a row in `cluster_state::options`.
@@ -41,14 +42,13 @@ pub struct Repo {
     pub first_name: SinceFormat<3, Option<RepoName>>,
     /// If true, jobs start from snapshots of their set-up.
     pub reuses_setup: SinceFormat<3, bool>,
-    /// None before release 0.4. Read it with [`Repo::edition`].
-    pub recorded_edition: SinceFormat<4, Option<Edition>>,
-    /// None follows the edition.
+    /// Only for [`crate::replay`]. None before release 0.4.
+    pub recorded_defaults: SinceFormat<4, Option<Preset>>,
+    /// None follows the default.
     pub chosen_rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
     /// How often the git server is asked for changed refs. 0 if it is not.
     pub poll_seconds: SinceFormat<4, u32>,
-    /// The cluster's last release before 0.5, if that was newer than the edition of the cluster or of this repository.
-    /// Read it with [`Repo::preset`].
+    /// Only for [`crate::replay`]: the cluster's last release before 0.5, if that was newer than its preset or this one.
     pub kept_release: SinceFormat<5, Option<crate::Release>>,
     /// If true, a job is retried once if all its failed tests are known to be flaky.
     pub retries_flaky: SinceFormat<5, bool>,
@@ -85,7 +85,7 @@ impl Repo {
             trust: SinceFormat::default(),
             first_name: SinceFormat::default(),
             reuses_setup: SinceFormat::default(),
-            recorded_edition: SinceFormat::default(),
+            recorded_defaults: SinceFormat::default(),
             chosen_rootless_docker: SinceFormat::default(),
             poll_seconds: SinceFormat::default(),
             kept_release: SinceFormat::default(),

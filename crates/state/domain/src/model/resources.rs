@@ -52,7 +52,7 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    /// The default of a small machine, and of every machine before edition 0.5.
+    /// The default of a small machine.
     pub const BASE_SLOTS: u16 = 4;
     pub const MAX_SLOTS: u16 = 1024;
 

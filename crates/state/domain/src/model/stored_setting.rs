@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::replay::Preset;
 use crate::{
-    CloneCredential, ConnectionSettings, Edition, Environment, Grant, ListTarget, NotificationRule,
+    CloneCredential, ConnectionSettings, Environment, Grant, ListTarget, NotificationRule,
     NotificationTarget, Policy, PoolSettings, Repo, RepoName, Role, Sealed, SecretLimits, Shadow, StoredList,
     WorkflowPolicy,
 };
@@ -13,18 +14,49 @@ use crate::{
 /// A stored record, with names in place of its ids. The variant order is part of the stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum StoredSetting {
-    Edition(Edition),
-    Connection { name: Arc<str>, settings: Box<ConnectionSettings> },
+    /// Only the audit records of releases up to 0.6, and of the upgrade from them, have it.
+    OldDefaults(Preset),
+    Connection {
+        name: Arc<str>,
+        settings: Box<ConnectionSettings>,
+    },
     Pool(Arc<PoolSettings>),
     QueuePolicy(Arc<Policy>),
-    WorkflowPolicy { repos: Arc<str>, policy: Arc<WorkflowPolicy> },
+    WorkflowPolicy {
+        repos: Arc<str>,
+        policy: Arc<WorkflowPolicy>,
+    },
     Repo(Box<RepoSettings>),
-    Environment { repo: RepoName, rules: Environment, reviewers: Vec<String> },
-    Variable { scope: NamedScope, name: Arc<str>, value: Arc<str> },
-    Secret { scope: NamedScope, name: Arc<str>, value: Sealed, limits: SecretLimits },
-    NotificationRule { repo: Option<RepoName>, name: Arc<str>, rule: NotificationRule },
-    Role { who: String, role: Role, grant: Arc<Grant> },
-    NetworkList { target: ListTarget, list: Arc<StoredList> },
+    Environment {
+        repo: RepoName,
+        rules: Environment,
+        reviewers: Vec<String>,
+    },
+    Variable {
+        scope: NamedScope,
+        name: Arc<str>,
+        value: Arc<str>,
+    },
+    Secret {
+        scope: NamedScope,
+        name: Arc<str>,
+        value: Sealed,
+        limits: SecretLimits,
+    },
+    NotificationRule {
+        repo: Option<RepoName>,
+        name: Arc<str>,
+        rule: NotificationRule,
+    },
+    Role {
+        who: String,
+        role: Role,
+        grant: Arc<Grant>,
+    },
+    NetworkList {
+        target: ListTarget,
+        list: Arc<StoredList>,
+    },
 }
 
 /// A repository's record, and what other tables say about it.
@@ -94,7 +126,7 @@ impl StoredSetting {
                     all.extend([("url", url), ("secret", secret)]);
                 }
             }
-            Self::Edition(_)
+            Self::OldDefaults(_)
             | Self::Pool(_)
             | Self::QueuePolicy(_)
             | Self::WorkflowPolicy { .. }

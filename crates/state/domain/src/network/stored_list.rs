@@ -35,7 +35,7 @@ pub enum ListedJobs {
 /// Ordered from the most lenient to the strictest. The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StoredMode {
-    /// Only for [`ListedJobs::Outsiders`]: a shorter prefix decides, or else the repository's edition.
+    /// Only for [`ListedJobs::Outsiders`]: a shorter prefix decides, or else the rule blocks.
     Inherit,
     Off,
     Warn,

@@ -102,7 +102,7 @@ pub struct QueueHints {
 pub struct RunOrder {
     pub hints: Arc<QueueHints>,
     pub urgency: Urgency,
-    /// From when its jobs count as waiting. None while it has the order of an edition before 0.5.
+    /// From when its jobs count as waiting. None under `OldRule::ArrivalOrder`.
     pub since: Option<Timestamp>,
     /// How many jobs it has started. Counted only if it needs more than one turn.
     pub started: u16,

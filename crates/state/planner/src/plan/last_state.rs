@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, Table, Tree};
 use domain::{
-    Amount, CacheEntry, CacheId, Edition, Node, NodeContents, NodeId, NodeProperties, Policy, QueueKey,
-    Release, Repo, RepoId, TrustLevel,
+    Amount, CacheEntry, CacheId, Node, NodeContents, NodeId, NodeProperties, Policy, QueueKey, Release,
+    TrustLevel,
 };
 
 #[derive(Default)]
@@ -19,9 +19,6 @@ pub(super) struct LastState {
     pub(super) repo_names: u64,
     /// The hash of the allow-lists, which close nodes without a guard.
     network_lists: u64,
-    /// Editions close workers of earlier releases. Ad hoc jobs have the cluster's.
-    edition: Option<Edition>,
-    repos: Table<RepoId, Repo>,
     pub(super) queue: Table<QueueKey, ()>,
     pub(super) nodes: Table<NodeId, Node>,
     pub(super) used: Tree<NodeId, Amount>,
@@ -38,8 +35,6 @@ impl LastState {
             pool_trust: pool_trust(state).map(|(name, level)| (name.clone(), level)).collect(),
             repo_names: state.repo_names.content_hash(),
             network_lists: state.network_lists.content_hash(),
-            edition: Some(state.edition()),
-            repos: state.repos.clone(),
             queue: state.queue.clone(),
             nodes: state.nodes.clone(),
             used: state.tally.nodes.clone(),
@@ -59,15 +54,6 @@ impl LastState {
                 || self.repo_names == new.repo_names.content_hash())
             && self.release == new.release
             && self.pool_trust.iter().map(|(name, level)| (name, *level)).eq(pool_trust(new))
-            && self.has_same_editions(new)
-    }
-
-    fn has_same_editions(&self, new: &ClusterState) -> bool {
-        let mut is_same = self.edition == Some(new.edition());
-        new.repos.changes_since(&self.repos, |_, was, is| {
-            is_same &= was.zip(is).is_none_or(|(was, is)| was.edition() == is.edition());
-        });
-        is_same
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{
-    BackupFolder, Capability, CopyLocation, LogIndex, NodeId, Release, Reply, SinceFormat, not_found,
-};
+use domain::{BackupFolder, Capability, CopyLocation, LogIndex, NodeId, Reply, SinceFormat, not_found};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -19,10 +17,6 @@ pub struct RecordBackup {
 }
 
 impl ApplyCommand for RecordBackup {
-    fn since(&self) -> Release {
-        if self.index.is_some() { Capability::BackupsKeepBlobs.release() } else { Release::FIRST }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }

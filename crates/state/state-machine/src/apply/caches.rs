@@ -2,8 +2,8 @@
 //! last copy is gone.
 
 use domain::{
-    CacheEntry, CacheId, Capability, NodeId, Release, Reply, RepoId, Right, Subject, TrustLevel, invalid,
-    limits, not_found, shared_str,
+    CacheEntry, CacheId, NodeId, Reply, RepoId, Right, Subject, TrustLevel, invalid, limits, not_found,
+    shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,17 +29,6 @@ pub struct PutCache {
 
 impl ApplyCommand for PutCache {
     const ADDS_WORK: bool = true;
-
-    fn since(&self) -> Release {
-        match *self.entry.trust {
-            _ if self.entry.version == CacheEntry::LAYERS => Capability::EngineLayers.release(),
-            _ if [CacheEntry::SPLIT_LAYERS, CacheEntry::LAYER].contains(&self.entry.version) => {
-                Capability::SeparateLayers.release()
-            }
-            Some(_) => Capability::TrustLevels.release(),
-            None => Release::FIRST,
-        }
-    }
 
     fn authority(&self) -> Authority {
         Authority::Node(self.entry.node)

@@ -1,9 +1,10 @@
 //! Initialises the cluster, and recovers it from the state of one node.
 
 use cluster_state::ClusterState;
+use domain::replay::Preset;
 use domain::{
-    ClusterId, Edition, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Restore, Right, SinceFormat,
-    Timestamp, Token, TokenId,
+    ClusterId, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Restore, Right, SinceFormat, Timestamp,
+    Token, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +21,8 @@ pub struct InitCluster {
     pub token: TokenId,
     /// SHA-256 of the admin token's secret.
     pub token_hash: [u8; 32],
-    /// None leaves the choice to the first agreement on a release. This field needs no capability: a cluster
-    /// forms only if all its founders name the same edition, so they can all read it.
-    pub edition: SinceFormat<6, Option<Edition>>,
+    /// Only the logs of release 0.6 have it.
+    pub old_defaults: SinceFormat<6, Option<Preset>>,
 }
 
 impl ApplyCommand for InitCluster {
@@ -31,13 +31,13 @@ impl ApplyCommand for InitCluster {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { cluster, token, token_hash: hash, edition } = *self;
+        let Self { cluster, token, token_hash: hash, old_defaults } = *self;
         if context.state.cluster.is_some() {
             return Err(Refusal::AlreadyDone { what: "initialising the cluster".to_owned() });
         }
         context.state.cluster = Some(cluster);
-        if let Some(edition) = *edition {
-            context.state.recorded_edition.insert((), edition);
+        if let Some(preset) = *old_defaults {
+            context.state.recorded_defaults.insert((), preset);
         }
 
         let name = "bootstrap".to_owned();

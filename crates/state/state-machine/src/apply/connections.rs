@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::limits::MAX_CONNECTIONS;
 use domain::{
-    Capability, Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Release, Reply, Right,
-    Subject, check_connection_name, invalid, not_found,
+    Capability, Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Reply, Right, Subject,
+    check_connection_name, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,14 +26,6 @@ pub struct PutConnection {
 }
 
 impl ApplyCommand for PutConnection {
-    fn since(&self) -> Release {
-        if *self.settings.has_forge_names {
-            Capability::ForgeIdentities.release()
-        } else {
-            Capability::Connections.release()
-        }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }

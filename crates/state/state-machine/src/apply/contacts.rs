@@ -3,7 +3,7 @@
 
 use cluster_state::ClusterState;
 use domain::limits::MAX_UNSENT_STATUSES;
-use domain::{Capability, Contact, ContactKind, DeliveryState, Release, Reply, RepoId, RunId, Timestamp};
+use domain::{Capability, Contact, ContactKind, DeliveryState, Reply, RepoId, RunId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
@@ -24,14 +24,6 @@ pub struct ReportContact {
 }
 
 impl ApplyCommand for ReportContact {
-    fn since(&self) -> Release {
-        match self.kind {
-            ContactKind::Webhook | ContactKind::Fetch | ContactKind::Status => Capability::Contacts.release(),
-            ContactKind::UnsignedRequest | ContactKind::Deployment => Capability::Deployments.release(),
-            ContactKind::Comment => Capability::QuotedFailures.release(),
-        }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Member
     }
@@ -54,7 +46,7 @@ impl ReportContact {
             known.error.is_some() != self.error.is_some()
                 || now.millis_since(known.at) >= REPORT_INTERVAL_MILLIS
         };
-        state.release >= self.since() && state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
+        state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
     }
 }
 

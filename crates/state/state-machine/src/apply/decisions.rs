@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use domain::{
     Condition, Job, JobChange, JobDecision, JobDefinition, JobId, JobState, NewJob, NewRun, Outcome, Refusal,
-    Release, Reply, SpecBytes, invalid, limits, not_found, shared_str, wrong_state,
+    Reply, SpecBytes, invalid, limits, not_found, shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -25,11 +25,6 @@ pub struct DecideJob {
 }
 
 impl ApplyCommand for DecideJob {
-    fn since(&self) -> Release {
-        let JobDecision::Become { jobs, .. } = &self.decision else { return Release::FIRST };
-        jobs.iter().find_map(NewJob::needed_release).unwrap_or(Release::FIRST)
-    }
-
     fn authority(&self) -> Authority {
         Authority::Leader
     }

@@ -5,9 +5,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
+use domain::replay::OldRule;
 use domain::{
-    Artifact, Attempt, AttemptId, JobChange, JobId, LogRemoval, NewDefault, Outcome, Refusal, Reply, RepoId,
-    Right, RunId, STEP_SUMMARY, Subject, TEST_RESULTS, not_found, shared_list, wrong_state,
+    Artifact, Attempt, AttemptId, JobChange, JobId, LogRemoval, Outcome, Refusal, Reply, RepoId, Right,
+    RunId, STEP_SUMMARY, Subject, TEST_RESULTS, not_found, shared_list, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -113,7 +114,7 @@ impl ApplyCommand for DeleteRunArtifact {
         }
         let uploaders = with_reused_copies(state, self.run, &uploaders);
         let rebuilds = Vec::from_iter(state.side_runs_of(|job| uploaders.iter().any(|id| id.job == job)));
-        if state.run_has(self.run, NewDefault::StatementsGoWithArtifacts) {
+        if !state.run_follows(self.run, OldRule::LastingStatements) {
             for run in uploaders.iter().chain(&listing).map(|id| id.job.run).chain(rebuilds.iter().copied()) {
                 delete_statements(state, (run, Some(Arc::clone(&self.name))));
             }

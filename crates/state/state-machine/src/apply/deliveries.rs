@@ -16,11 +16,12 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_state::{Owner, found_key};
+use domain::replay::OldRule;
 use domain::{
     Capability, ContactKind, Coverage, Delivery, DeliveryId, DeliveryState, Event, EventKind,
-    ExpansionSummary, KeyTarget, MoveNews, MoveSource, NewDefault, RefPresence, Refusal, Release, Reply,
-    RepoId, Right, SinceFormat, Subject, TokenId, announces_commit, invalid, is_recovered_delivery, limits,
-    not_found, shared_str,
+    ExpansionSummary, KeyTarget, MoveNews, MoveSource, RefPresence, Refusal, Reply, RepoId, Right,
+    SinceFormat, Subject, TokenId, announces_commit, invalid, is_recovered_delivery, limits, not_found,
+    shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -51,22 +52,6 @@ pub struct AcceptDelivery {
 
 impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
-
-    /// Returns the first release that understands this command. Later releases have added fields to events, so the
-    /// newest field that is set decides.
-    fn since(&self) -> Release {
-        if *self.event.is_by_job {
-            Capability::HeldSenders.release()
-        } else if self.event.ref_move.is_some() {
-            Capability::RefHistory.release()
-        } else if *self.event.is_from_member {
-            Capability::EventOrigins.release()
-        } else if self.event.whole.is_empty() {
-            self.event.kind.since()
-        } else {
-            Capability::FullEvents.release()
-        }
-    }
 
     fn authority(&self) -> Authority {
         match self.event.kind {
@@ -311,7 +296,7 @@ impl ApplyContext<'_> {
         let Some(delivery) = self.state.deliveries.get(&id).cloned() else { return };
         let Delivery { repo, ref event, .. } = delivery;
 
-        if news == MoveNews::Return && self.state.repo_has(repo, NewDefault::QuietReturningRefs) {
+        if news == MoveNews::Return && !self.state.repo_follows(repo, OldRule::RunsForReturningRefs) {
             self.update_ref(repo, &event.git_ref, |history| history.set_presence(RefPresence::Returned));
             self.end_delivery(id, &delivery, Arc::new([]), shared_str(RETURNED_REF_REASON));
         } else {

@@ -1,6 +1,7 @@
 //! Keeps the deployments that a repository's forge is still to hear of.
 
-use domain::{Capability, ContactKind, Fence, JobId, NewDefault, Reply};
+use domain::replay::OldRule;
+use domain::{Capability, ContactKind, Fence, JobId, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -56,7 +57,8 @@ impl ApplyContext<'_> {
             && !state.reused.contains(&id)
             && state.purpose(id.run).notifies()
             && state.repo_of(id.run).is_some_and(|repo| {
-                state.repo_status(repo).link.is_some() && state.repo_has(repo, NewDefault::ForgeDeployments)
+                state.repo_status(repo).link.is_some()
+                    && !state.repo_follows(repo, OldRule::UnreportedDeployments)
             });
         if is_reported {
             self.state.deployment_outbox.insert(id, self.fence);

@@ -1,7 +1,8 @@
 //! Enforces environment rules: fails jobs whose ref is not allowed, and holds jobs for the wait timer.
 
 use cluster_state::ClusterState;
-use domain::{Environment, Job, JobId, JobState, NewDefault, RepoId, Run, full_refs};
+use domain::replay::OldRule;
+use domain::{Environment, Job, JobId, JobState, RepoId, Run, full_refs};
 
 use super::ApplyContext;
 use crate::Effect;
@@ -32,8 +33,8 @@ impl ApplyContext<'_> {
         true
     }
 
-    /// Fails a job whose environment has lost its name, because that may have been one with rules. Older editions only
-    /// warn. Returns whether the job has failed.
+    /// Fails a job whose environment has lost its name, because that may have been one with rules.
+    /// Returns whether the job has failed.
     pub(super) fn fail_if_environment_is_empty(&mut self, id: JobId) -> bool {
         let job =
             self.state.jobs.get(&id).filter(|job| *job.has_empty_environment && job.outcome().is_none());
@@ -43,7 +44,7 @@ impl ApplyContext<'_> {
         }
 
         let remedy = "if no environment is meant, end the expression with `|| ''`";
-        if !self.state.repo_has(repo, NewDefault::NamedEnvironments) {
+        if self.state.repo_follows(repo, OldRule::EmptyEnvironments) {
             let warning = format!(
                 "job {} ran without rules, because the name of its environment is empty; {remedy}",
                 job.key

@@ -3,8 +3,8 @@
 use cluster_state::{ValueScope, environment_key};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, Environment, Principal, Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject,
-    check_refs, invalid, limits, not_found, shared_str,
+    Capability, Environment, Principal, Refusal, Reply, RepoId, Right, SinceFormat, Subject, check_refs,
+    invalid, limits, not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,16 +32,6 @@ pub struct PutEnvironment {
 
 impl ApplyCommand for PutEnvironment {
     const ADDS_WORK: bool = true;
-
-    fn since(&self) -> Release {
-        if self.refs.is_some() || self.wait_seconds.is_some() || self.reviewers.is_some() {
-            Capability::EnvironmentRules.release()
-        } else if self.prevent_self_review.is_some() {
-            Capability::ReviewRules.release()
-        } else {
-            Release::FIRST
-        }
-    }
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Repo(self.repo))

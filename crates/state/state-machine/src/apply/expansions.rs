@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::Owner;
 use domain::{
     Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, ExpansionSummary, Fence,
-    Merge, NewRun, NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts,
-    limits, not_found, wrong_state,
+    Merge, NewRun, NodeId, Refusal, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
+    not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -91,41 +91,6 @@ pub struct ExpandDelivery {
 }
 
 impl ApplyCommand for ExpandDelivery {
-    fn since(&self) -> Release {
-        let lists_workflows =
-            |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if let Some(release) =
-            self.runs.iter().flat_map(|run| &run.jobs).find_map(domain::NewJob::needed_release)
-        {
-            release
-        } else if self.verified.as_ref().is_some_and(|facts| facts.hold.is_some()) {
-            Capability::HeldSenders.release()
-        } else if self
-            .summary
-            .iter()
-            .flat_map(|all| &all.skipped)
-            .any(|one| one.cause == domain::SkipCause::Types)
-        {
-            Capability::CarriedTypes.release()
-        } else if self.runs.iter().any(|run| run.hints.is_some()) {
-            Capability::RunOrder.release()
-        } else if *self.finding != domain::MoveFinding::Unread {
-            Capability::RefHistory.release()
-        } else if self.summary.is_some() {
-            Capability::Verdicts.release()
-        } else if self.verified.as_ref().is_some_and(|facts| {
-            *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0
-        }) {
-            Capability::EventOrigins.release()
-        } else if self.merge.is_some() || self.verified.is_some() {
-            Capability::TrustLevels.release()
-        } else if self.triggers.as_ref().is_some_and(lists_workflows) {
-            Capability::WorkflowTriggers.release()
-        } else {
-            Release::FIRST
-        }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Expander(self.delivery)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Capability, Principal, Reply, Role};
+use domain::{Principal, Reply, Role};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -23,7 +23,7 @@ impl BindGroups {
     #[must_use]
     pub fn only_new(mut self, state: &ClusterState) -> Option<Self> {
         self.ids.retain(|name, _| needs_group_id(state, &self.connection, name));
-        (!self.ids.is_empty() && state.release.has(Capability::ForgeIdentities)).then_some(self)
+        (!self.ids.is_empty()).then_some(self)
     }
 }
 

@@ -3,7 +3,7 @@
 use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{AttemptId, Capability, Fence, Influence, InfluenceCause, NodeId, Release, Reply, invalid};
+use domain::{AttemptId, Capability, Fence, Influence, InfluenceCause, NodeId, Reply, invalid};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -27,14 +27,13 @@ impl AddInfluences {
     /// Leaves out what is recorded already. Returns None if there is nothing to propose.
     #[must_use]
     pub fn only_new(mut self, state: &JobView) -> Option<Self> {
-        self.influences.iter_mut().for_each(|one| *one = one.for_release(state.release()));
         self.influences.retain(|one| is_news(state.influences_on(self.attempt), one));
-        (!self.influences.is_empty() && state.release().has(Capability::Influences)).then_some(self)
+        (!self.influences.is_empty()).then_some(self)
     }
 }
 
 fn is_news(known: &[Influence], new: &Influence) -> bool {
-    // Older editions excuse a named ref, so it cannot stand for another cause of its level.
+    // `OldRule::TrustedNamedRefs` excuses a named ref, so it cannot stand for another cause of its level.
     let changes_decision = matches!(new.cause, InfluenceCause::Shell { .. } | InfluenceCause::Trial)
         || known.iter().all(|one| one.level > new.level || one.is_named_ref() && !new.is_named_ref());
     !known.contains(new) && (known.len() < MAX_LISTED || changes_decision)
@@ -43,14 +42,6 @@ fn is_news(known: &[Influence], new: &Influence) -> bool {
 impl ApplyCommand for AddInfluences {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
-    }
-
-    fn since(&self) -> Release {
-        if self.influences.iter().any(Influence::is_named_ref) {
-            Capability::NamedRefInfluences.release()
-        } else {
-            Capability::Influences.release()
-        }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, ForgeFacts, Inactivity, name_taken};
 use domain::limits::MAX_NAME_BYTES;
+use domain::replay::{OldRule, Preset};
 use domain::{
-    Capability, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Release, Reply,
-    Repo, RepoId, RepoLink, Right, Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found,
-    wrong_state,
+    Capability, ContactKind, Fence, ForgeAccess, PersonId, Refusal, Reply, Repo, RepoId, RepoLink, Right,
+    Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,14 +37,6 @@ pub struct EnableRepo {
 
 impl ApplyCommand for EnableRepo {
     const ADDS_WORK: bool = true;
-
-    fn since(&self) -> Release {
-        if self.disabled_workflows.is_empty() && self.shadow.is_none() {
-            self.facts.since()
-        } else {
-            Capability::InactiveRepos.release()
-        }
-    }
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Own)
@@ -77,14 +69,14 @@ impl ApplyCommand for EnableRepo {
         }
         let id = known.unwrap_or(self.id);
         if known.is_none() {
-            self.registration(context.state.edition()).apply(context)?;
+            self.registration(context.state.preset()).apply(context)?;
             for path in self.disabled_workflows.iter().filter(|path| path.len() <= MAX_NAME_BYTES) {
                 context.state.disabled_workflows.insert((id, Arc::clone(path)), ());
             }
             if let Some(shadow) = *self.shadow {
                 context.state.shadow_repos.insert(id, shadow);
             }
-            if facts.is_public && context.state.repo_has(id, NewDefault::ForgeStateCounts) {
+            if facts.is_public && !context.state.repo_follows(id, OldRule::IgnoredForgeState) {
                 context.state.public_repos.insert(id, ());
             }
         }
@@ -139,13 +131,13 @@ impl EnableRepo {
         Ok(id)
     }
 
-    fn registration(&self, edition: Edition) -> PutRepo {
+    fn registration(&self, preset: Preset) -> PutRepo {
         let ForgeFacts { name, clone_url, .. } = self.facts.clone();
         let mut repo = Repo::new(name, clone_url, self.webhook_secret.clone());
         repo.access = self.access.clone();
 
         // Connections came with release 0.3.
-        cluster_state::options::write_defaults(&mut repo, edition.max(Edition::V0_3));
+        cluster_state::replay::write_defaults(&mut repo, preset.max(Preset::V0_3));
         PutRepo::from_record(self.id, repo)
     }
 }
@@ -230,10 +222,6 @@ pub struct UpdateLinkedRepo {
 }
 
 impl ApplyCommand for UpdateLinkedRepo {
-    fn since(&self) -> Release {
-        self.facts.as_ref().map_or(Capability::Connections.release(), ForgeFacts::since)
-    }
-
     fn authority(&self) -> Authority {
         Authority::Leader
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use domain::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_RULES_PER_REPO, MAX_SEALED_BYTES};
 use domain::{
-    Capability, NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord,
-    Subject, WebhookFormat, branches, invalid, not_found, repo_rule_name, split_rule_name,
+    NotificationRule, NotificationTarget, Refusal, Reply, RepoId, Right, RuleRecord, Subject, branches,
+    invalid, not_found, repo_rule_name, split_rule_name,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,17 +23,6 @@ pub struct PutRule {
 
 impl ApplyCommand for PutRule {
     const ADDS_WORK: bool = true;
-
-    fn since(&self) -> Release {
-        let is_chat = self.rule.target.format().is_some_and(|format| format != WebhookFormat::Standard);
-        if *self.rule.on_approval {
-            Capability::PersonalMail.release()
-        } else if is_chat || split_rule_name(&self.name).0.is_some() {
-            Capability::RepoNotifications.release()
-        } else {
-            Capability::Notifications.release()
-        }
-    }
 
     fn authority(&self) -> Authority {
         rule_authority(&self.name)

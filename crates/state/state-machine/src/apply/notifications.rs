@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::{ClusterState, is_conclusive};
 use domain::limits::MAX_NOTIFICATIONS;
 use domain::{
-    Capability, Event, Job, JobForm, JobId, Notification, NotificationId, NotificationRule, Outcome, Release,
-    Reply, RepoId, RepoName, Review, Run, RunId, Token, WaitingJob, branches, person_as_rule, person_of_rule,
+    Capability, Event, Job, JobForm, JobId, Notification, NotificationId, NotificationRule, Outcome, Reply,
+    RepoId, RepoName, Review, Run, RunId, Token, WaitingJob, branches, person_as_rule, person_of_rule,
     truncate_field,
 };
 use serde::{Deserialize, Serialize};
@@ -39,10 +39,6 @@ pub enum SendResult {
 }
 
 impl ApplyCommand for ReportNotification {
-    fn since(&self) -> Release {
-        if *self.id.is_early { Capability::Verdicts.release() } else { Release::FIRST }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Leader
     }

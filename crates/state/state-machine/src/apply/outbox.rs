@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
 use cluster_state::options::JOB_STATUSES;
+use domain::replay::OldRule;
 use domain::{
-    Capability, ContactKind, Fence, JobId, NewDefault, Outcome, PendingStatus, RefusedStatus, Reply, Repo,
-    RepoId, Run, RunId, not_found,
+    Capability, ContactKind, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, Repo, RepoId, Run,
+    RunId, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -120,7 +121,7 @@ impl ApplyContext<'_> {
         let has_turned = self.has(Capability::Verdicts)
             && state.runs.get(&id).is_some_and(|run| run.outcome.is_none() && run.open_jobs < run.jobs)
             && !state.failing_runs.contains(&id)
-            && state.run_has(id, NewDefault::EarlyFailure)
+            && !state.run_follows(id, OldRule::LateFailures)
             && state.lasting_failures(id).any(|(job, _)| !state.reused.contains(&job))
             && !state.is_excused_on_ref(id)
             && state.purpose(id).reports_result();

@@ -2,8 +2,7 @@
 
 use domain::limits::{MAX_OWN_TOKEN_MILLIS, MAX_TOKENS_PER_PERSON};
 use domain::{
-    PersonId, Refusal, Release, Reply, Right, Subject, Token, TokenId, TokenOwner, invalid, not_found,
-    wrong_state,
+    PersonId, Refusal, Reply, Right, Subject, Token, TokenId, TokenOwner, invalid, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +14,6 @@ use crate::Authority;
 pub struct CreateOwnToken(pub CreateToken);
 
 impl ApplyCommand for CreateOwnToken {
-    fn since(&self) -> Release {
-        self.0.since()
-    }
-
     fn authority(&self) -> Authority {
         Authority::Person(Right::Read, Subject::Own)
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::Denial;
 use domain::limits::{MAX_NAME_BYTES, MAX_PEOPLE, MAX_SEALED_BYTES, MAX_TOKENS_PER_PERSON, SESSION_MILLIS};
 use domain::{
-    Capability, Digest, Fence, Person, PersonId, Principal, Profile, Release, Reply, Right, Sealed, Subject,
-    Token, TokenId, TokenOwner, invalid, not_found,
+    Digest, Fence, Person, PersonId, Principal, Profile, Reply, Right, Sealed, Subject, Token, TokenId,
+    TokenOwner, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,10 +32,6 @@ pub struct SignIn {
 }
 
 impl ApplyCommand for SignIn {
-    fn since(&self) -> Release {
-        self.profile.since()
-    }
-
     fn authority(&self) -> Authority {
         // The node that the browser talks to has verified the provider's answer.
         Authority::Member
@@ -101,10 +97,6 @@ pub struct RenewPerson {
 }
 
 impl ApplyCommand for RenewPerson {
-    fn since(&self) -> Release {
-        self.profile.as_deref().map_or(Capability::Connections.release(), Profile::since)
-    }
-
     fn authority(&self) -> Authority {
         Authority::Member
     }

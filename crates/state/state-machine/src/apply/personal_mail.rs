@@ -2,9 +2,10 @@
 
 use cluster_state::{ClusterState, principals_of};
 use domain::limits::MAX_NAME_BYTES;
+use domain::replay::Preset;
 use domain::{
-    Capability, Edition, EventKind, JobId, Notification, Person, PersonId, PersonalMail, Reply, Repo, Right,
-    RunId, Subject, invalid, person_as_rule,
+    Capability, EventKind, JobId, Notification, Person, PersonId, PersonalMail, Reply, Repo, Right, RunId,
+    Subject, invalid, person_as_rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -88,8 +89,8 @@ fn told_maintainers(state: &ClusterState, id: RunId) -> Vec<PersonId> {
             && !state.askers.contains(&id)
     });
     let repo = state.repo_of(id).and_then(|repo| state.repos.get(&repo));
-    let is_on = state.release.has(Capability::MailInEveryEdition)
-        || repo.map_or_else(|| state.edition(), Repo::edition) >= Edition::V0_5;
+    let is_on = state.release.has(Capability::MailForEverybody)
+        || repo.map_or_else(|| state.preset(), Repo::preset) >= Preset::V0_5;
     if !is_pushed || !is_on {
         return Vec::new();
     }

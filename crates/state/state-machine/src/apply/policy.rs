@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, Table};
-use domain::{Capability, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Subject, invalid};
+use domain::{Capability, Meter, Policy, Reply, Right, Scope, Subject, invalid};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -17,17 +17,6 @@ pub struct PutPolicy {
 }
 
 impl ApplyCommand for PutPolicy {
-    fn since(&self) -> Release {
-        let Policy { machines, missing_labels, pool_repos, runs_on, .. } = &*self.policy;
-        if !runs_on.is_empty() {
-            return Capability::RunsOnTable.release();
-        }
-        let is_plain = *machines == SinceFormat::default()
-            && *missing_labels == SinceFormat::default()
-            && pool_repos.is_empty();
-        if is_plain { Capability::QueuePolicy.release() } else { Capability::MachinePolicy.release() }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Operations)
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use domain::limits::MAX_POOLS;
 use domain::{
-    Capability, Influence, InfluenceCause, MachineState, Pool, PoolSettings, Refusal, Release, Reply, Right,
-    Subject, Timestamp, TrustLevel, invalid, needed_trust, not_found,
+    Capability, Influence, InfluenceCause, MachineState, Pool, PoolSettings, Refusal, Reply, Right, Subject,
+    Timestamp, TrustLevel, invalid, needed_trust, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -19,14 +19,6 @@ use crate::Authority;
 pub struct PutPool(pub Arc<PoolSettings>);
 
 impl ApplyCommand for PutPool {
-    fn since(&self) -> Release {
-        if self.0.chosen_trust.is_some() {
-            Capability::MachineTrust.release()
-        } else {
-            Capability::Pools.release()
-        }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, found_key};
 use domain::limits::{DAY_MILLIS, MAX_IDLE_REFS, MAX_REF_HISTORIES};
+use domain::replay::OldRule;
 use domain::{
     Delivery, DeliveryId, DeliveryState, EventKind, KeyTarget, MAX_REF_STEPS, MoveFinding, MoveOrder,
-    MoveSource, NewDefault, RefClass, RefHistory, RefPresence, RefStep, RepoId,
+    MoveSource, RefClass, RefHistory, RefPresence, RefStep, RepoId,
 };
 
 use super::ApplyContext;
@@ -103,9 +104,9 @@ impl ApplyContext<'_> {
         let class = RefClass::from_name(&event.git_ref);
         let is_filtered = match finding {
             MoveFinding::Filtered => true,
-            // Older editions forget the changes of a skipped push, as GitHub does, but not those of a lost one.
+            // The old rule forgets the changes of a skipped push, as GitHub does, but not those of a lost one.
             MoveFinding::Skipped => {
-                !self.state.repo_has(repo, NewDefault::FiltersSeeSkippedPushes)
+                self.state.repo_follows(repo, OldRule::ForgottenSkippedPushes)
                     && self.state.filter_base(delivery).is_none()
             }
             MoveFinding::Unread | MoveFinding::Late => false,

@@ -40,7 +40,7 @@ pub struct PutRepo {
     /// If true, a changed clone URL is treated as a rename, so the repository keeps its id and its data.
     pub renamed: SinceFormat<3, bool>,
     pub reuses_setup: SinceFormat<3, bool>,
-    /// None follows the repository's edition.
+    /// None follows the default.
     pub rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
     pub poll_seconds: SinceFormat<4, u32>,
     pub retries_flaky: SinceFormat<5, bool>,
@@ -91,25 +91,7 @@ impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        let has_restrictions = self.rootless_docker.is_some()
-            || *self.trust.forbids_shells
-            || *self.trust.forbids_trials
-            || *self.poll_seconds > 0;
-        let has_trust_levels = *self.trust != TrustSettings::default()
-            || *self.renamed
-            || *self.reuses_setup
-            || *self.checks != CheckSettings::default();
-        let has_options = *self.docker || *self.shares_actions || *self.public_badges;
-        let needed = [
-            has_options.then_some(Capability::RepoOptions),
-            has_trust_levels.then_some(Capability::TrustLevels),
-            has_restrictions.then_some(Capability::RepoRestrictions),
-            self.checks.has_combined_status.then_some(Capability::Verdicts),
-            self.retries_flaky.then_some(Capability::FailureKinds),
-            self.cancels_replaced.then_some(Capability::RunOrder),
-        ];
-        let of_entries = options::release_of_keys(self.options.keys());
-        needed.into_iter().flatten().map(Capability::release).fold(of_entries, Release::max)
+        options::release_of_keys(self.options.keys())
     }
 
     fn authority(&self) -> Authority {
@@ -118,8 +100,8 @@ impl ApplyCommand for PutRepo {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let known = context.state.find_repo(&self.name).map(|(_, known)| known);
-        // Record an existing repository's edition too, because a new list of submodules would change the guess.
-        let edition = known.map_or(context.state.edition(), Repo::edition);
+        // Record an existing repository's preset too, because a new list of submodules would change the guess.
+        let preset = known.map_or(context.state.preset(), Repo::preset);
         let repo = Repo {
             name: self.name.clone(),
             clone_url: self.clone_url.clone(),
@@ -137,14 +119,17 @@ impl ApplyCommand for PutRepo {
             trust: self.trust.clone(),
             reuses_setup: self.reuses_setup,
             first_name: known.and_then(|known| known.first_name.0.clone()).into(),
-            recorded_edition: context.has(Capability::Editions).then_some(edition).into(),
+            recorded_defaults: context.has(Capability::Presets).then_some(preset).into(),
             chosen_rootless_docker: self.rootless_docker,
             poll_seconds: self.poll_seconds,
             retries_flaky: self.retries_flaky,
             cancels_replaced: self.cancels_replaced,
             options: self.options.clone(),
             kept_release: known
-                .map_or_else(|| context.state.kept_release(), |known| *known.kept_release)
+                .map_or_else(
+                    || context.state.recorded_kept_release.get(&()).copied(),
+                    |known| *known.kept_release,
+                )
                 .into(),
         };
         context.put_repo(self.id, repo, self.expected_version, *self.renamed)

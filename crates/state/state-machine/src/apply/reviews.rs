@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::{HoldReason, REJECTION_WORDS, environment_key};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, GroupMember, JobChange, JobId, JobState, Outcome, Release, Reply, RepoId, Review, Right,
-    RunId, SinceFormat, Subject, invalid, not_found, shared_str, wrong_state,
+    Capability, GroupMember, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review, Right, RunId,
+    SinceFormat, Subject, invalid, not_found, shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,10 +35,6 @@ impl ReviewJob {
 impl ApplyCommand for ReviewJob {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Submit, Subject::Run(self.job.run))
-    }
-
-    fn since(&self) -> Release {
-        if self.comment.is_empty() { Release::default() } else { Capability::ReviewComments.release() }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -5,9 +5,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, NumberedRun};
+use domain::replay::OldRule;
 use domain::{
-    Capability, JobState, NewDefault, QueueHints, Reply, Right, Run, RunId, RunOrder, Subject, Timestamp,
-    Urgency, jobs_per_turn, not_found, wrong_state,
+    Capability, JobState, QueueHints, Reply, Right, Run, RunId, RunOrder, Subject, Timestamp, Urgency,
+    jobs_per_turn, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -66,11 +67,11 @@ impl ApplyContext<'_> {
         let state = &mut *self.state;
         let now = state.now;
         state.put_run_order(id, order);
-        if state.run_has(id, NewDefault::CurrentWorkFirst) {
+        if !state.run_follows(id, OldRule::ArrivalOrder) {
             let since = behind_equal_runs(state, id, now.plus_millis(first_delay_millis(state, id)));
             advance_run(state, id, since);
         } else {
-            // The repository may have left edition 0.5 while a delayed deployment waits.
+            // The repository may have gone back to the old rule while a delayed deployment waits.
             advance_earlier_runs(state, id, now);
         }
     }
@@ -148,7 +149,7 @@ fn can_go_back(state: &ClusterState, id: RunId) -> bool {
         .run_orders
         .get(&id)
         .is_some_and(|order| order.since.is_some() && order.urgency != Urgency::Prioritized)
-        && state.run_has(id, NewDefault::CurrentWorkFirst)
+        && !state.run_follows(id, OldRule::ArrivalOrder)
 }
 
 fn urgency_of(state: &ClusterState, id: RunId) -> Option<Urgency> {

@@ -8,8 +8,8 @@ use cluster_state::options::APPROVE_FORKS;
 use cluster_state::{RepeatApproval, RerunAction};
 use domain::{
     Capability, ChangeSubject, DeliveryId, Event, EventKind, JobChange, JobId, KeyTarget, NewJob, NewRun,
-    Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId, RunKind, SpecBytes, Subject, TokenId,
-    invalid, limits, shared_str,
+    Refusal, Reply, RepoId, Right, Run, RunChange, RunId, RunKind, SpecBytes, Subject, TokenId, invalid,
+    limits, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,16 +33,6 @@ pub struct SubmitRun {
 
 impl ApplyCommand for SubmitRun {
     const ADDS_WORK: bool = true;
-
-    /// Returns the first release that understands this command.
-    fn since(&self) -> Release {
-        let guides_placement = |job: &NewJob| job.requirements.is_some() || job.image.is_some();
-        if self.run.jobs.iter().any(guides_placement) {
-            Capability::Placement.release()
-        } else {
-            Release::FIRST
-        }
-    }
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Submit, Subject::AdHocJobs)

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
 use domain::{
-    Capability, Grant, NodeId, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token,
-    TokenId, invalid, not_found, wrong_state,
+    Grant, NodeId, Refusal, Reply, Right, SinceFormat, Subject, Timestamp, Token, TokenId, invalid,
+    not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,14 +27,6 @@ pub struct CreateToken {
 }
 
 impl ApplyCommand for CreateToken {
-    fn since(&self) -> Release {
-        match self.right {
-            Right::Dispatch => Capability::ForgeDispatches.release(),
-            _ if self.grant.is_some() => Capability::Grants.release(),
-            _ => Release::FIRST,
-        }
-    }
-
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }

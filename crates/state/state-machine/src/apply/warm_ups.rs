@@ -79,7 +79,7 @@ impl ApplyContext<'_> {
         run: &NewRun,
     ) -> Result<RunId, Refusal> {
         if !self.state.has_warm_ups(delivery.repo) {
-            return Err(invalid("repository", "its edition or mode has changed"));
+            return Err(invalid("repository", self.state.warm_up_refusal()));
         }
         self.validate(run)?;
         self.state.check_open_limits(Some(delivery.repo), 1)?;

@@ -1,5 +1,6 @@
-//! Commands of earlier releases that newer ones have replaced. Logs still contain them, and a cluster sends them until
-//! all its nodes are upgraded. Each only translates itself to the command that has replaced it.
+//! What only old logs need: replaced commands, old rules, and the steps that raise a release (docs/adr/0051).
+//!
+//! A replaced command only translates itself to the command that has replaced it.
 
 use std::borrow::Cow;
 
@@ -22,11 +23,16 @@ macro_rules! apply_as {
     };
 }
 
+mod presets;
+mod push_keys;
 mod reruns;
 mod secrets;
+mod upgrades;
 mod variables;
+pub use presets::*;
 pub use reruns::*;
 pub use secrets::*;
+pub(super) use upgrades::upgrade;
 pub use variables::*;
 
 macro_rules! replacements {

@@ -4,15 +4,19 @@
 
 use domain::{Capability, DeliveryId, Event, EventKind};
 
-use super::deliveries::DeliveryKeys;
-use super::{AcceptDelivery, ApplyContext};
+use crate::apply::deliveries::DeliveryKeys;
+use crate::apply::{AcceptDelivery, ApplyContext};
 
 /// How long after a push was recovered its late webhook counts as a duplicate, before release 0.4.
 const LATE_WEBHOOK_MILLIS: u64 = 10 * 60 * 1000;
 
 impl ApplyContext<'_> {
     /// Finds an earlier delivery of the same push, where one of the two was recovered from the forge's API.
-    pub(super) fn find_push_by_keys(&self, new: &AcceptDelivery, keys: &DeliveryKeys) -> Option<DeliveryId> {
+    pub(in crate::apply) fn find_push_by_keys(
+        &self,
+        new: &AcceptDelivery,
+        keys: &DeliveryKeys,
+    ) -> Option<DeliveryId> {
         let event = &new.event;
         if event.kind != EventKind::Push {
             return None;
@@ -47,7 +51,7 @@ impl ApplyContext<'_> {
 
     /// Returns whether a push that looks like the delivery `earlier` is still a new push. It is new if another
     /// push came in between, and ended at the commit where this one starts.
-    pub(super) fn continues_last_push(
+    pub(in crate::apply) fn continues_last_push(
         &self,
         earlier: DeliveryId,
         keys: &DeliveryKeys,

@@ -1,0 +1,135 @@
+//! The migration to release 0.7, which gives the repositories of old editions today's behaviour.
+
+use std::fmt;
+
+use domain::replay::{OldRule, Preset};
+use domain::{Fence, Release, Repo, RepoId, RepoName, branches};
+use serde_json::{Value, json};
+
+use super::{default_in, in_preset};
+use crate::ClusterState;
+use crate::options::{self, PROTECTED_REFS, REUSE_SETUP, ROOTLESS_DOCKER, Row, SHARES_STATUS_NAMES};
+
+/// These options keep their value. Today's defaults would give jobs a Docker engine and old set-ups, and would rename
+/// statuses that a forge may require.
+static KEPT: [&Row; 3] = [&ROOTLESS_DOCKER.row, &REUSE_SETUP.row, &SHARES_STATUS_NAMES.row];
+
+/// Matches no branch, because no part of a ref may begin with a dot.
+const NO_BRANCH: &str = "refs/heads/.none";
+
+/// What each edition has changed besides options. The changelog has the whole list.
+const BEHAVIOURS: [(Preset, &str); 4] = [
+    (Preset::V0_3, "jobs get a fair size, dispatches take the default branch, unused volumes may be evicted"),
+    (
+        Preset::V0_4,
+        "jobs run as runner in the runner image and get the forge's token and the node's proxy, lost deployments are \
+         not retried, members' forks need no approval, reviewers must be known, history is kept longer and backed up",
+    ),
+    (
+        Preset::V0_5,
+        "containers have Docker's usual rights and GitHub's paths, permissions limit reads, forks reach no private \
+         address, many tags wait for approval, runs take turns",
+    ),
+    (Preset::V0_6, "a job fails if its environment's name is empty, `container:` has GitHub's home"),
+];
+
+/// What the migration changes for one repository, or for the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DefaultsChange {
+    /// None for the cluster, whose defaults hold for new repositories and ad hoc jobs.
+    pub repo: Option<RepoName>,
+    pub from: Preset,
+    /// The options whose value changes, or becomes a choice so that it stays.
+    pub options: Vec<(&'static str, Value)>,
+}
+
+impl DefaultsChange {
+    #[must_use]
+    pub fn subject(&self) -> &str {
+        self.repo.as_ref().map_or("the cluster", RepoName::as_str)
+    }
+}
+
+impl fmt::Display for DefaultsChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "had the defaults of {}", self.from)?;
+        for (key, value) in &self.options {
+            write!(f, ", {key}={value}")?;
+        }
+
+        for (_, behaviour) in BEHAVIOURS.iter().filter(|(preset, _)| *preset > self.from) {
+            write!(f, ", {behaviour}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the options that keep the default of an edition, for a settings file that names it. None if there is no
+/// such edition.
+#[must_use]
+pub fn kept_options(edition: &str) -> Option<Vec<(&'static str, Value)>> {
+    let preset = Preset::ALL.into_iter().find(|preset| preset.to_string() == edition.trim())?;
+
+    let mut kept = Vec::new();
+    for row in KEPT {
+        match default_in(row, preset) {
+            old if old == row.default_value() => {}
+            options::Literal::Flag(is_on) => kept.push((row.key(), is_on.into())),
+            old => kept.push((row.key(), old.to_string().into())),
+        }
+    }
+    Some(kept)
+}
+
+impl ClusterState {
+    /// Returns what agreeing on release 0.7 would change. Empty after that agreement.
+    #[must_use]
+    pub fn defaults_to_migrate(&self) -> Vec<DefaultsChange> {
+        let mut changes = Vec::new();
+        // Every new cluster begins at release 0.1, and has no defaults until its first agreement.
+        let is_new =
+            self.release == Release::FIRST && self.repos.is_empty() && self.recorded_defaults.is_empty();
+        if !is_new && self.preset() < Preset::TODAY {
+            changes.push(DefaultsChange { repo: None, from: self.preset(), options: Vec::new() });
+        }
+
+        for (id, old) in self.repos.iter().filter(|(_, repo)| repo.preset() < Preset::TODAY) {
+            let new = self.migrated(*id, old);
+            let changed = options::all().filter(|row| row.choice(old) != row.choice(&new));
+            let options = changed.map(|row| (row.key(), row.value(&new))).collect();
+            changes.push(DefaultsChange { repo: Some(old.name.clone()), from: old.preset(), options });
+        }
+        changes
+    }
+
+    /// Gives the cluster and every repository today's behaviour. `version` is the entry that does so.
+    pub fn migrate_defaults(&mut self, version: Fence) {
+        self.recorded_defaults.insert((), Preset::TODAY);
+        self.recorded_kept_release.remove(&());
+
+        let repos = self.repos.clone();
+        for (id, old) in repos.iter().filter(|(_, repo)| repo.preset() < Preset::TODAY) {
+            let new = Repo { version, ..self.migrated(*id, old) };
+            self.repos.insert(*id, new);
+        }
+        self.refresh_needed_releases();
+    }
+
+    fn migrated(&self, id: RepoId, old: &Repo) -> Repo {
+        let mut new = in_preset(old, Preset::TODAY);
+        for row in KEPT {
+            if row.value(&new) != row.value(old) {
+                row.set(&mut new, &row.value(old));
+            }
+        }
+
+        // With an empty list, the branches that the forge protects would get the trust of the default branch.
+        let ignores_forge = old.preset().follows(OldRule::IgnoredForgeState) && self.repo_links.contains(&id);
+        if ignores_forge && old.trust.protected_refs.is_empty() {
+            let default_ref = self.triggers.get(&id).map(|triggers| &*triggers.git_ref);
+            let pattern = default_ref.filter(|name| branches::check(name).is_ok()).unwrap_or(NO_BRANCH);
+            PROTECTED_REFS.row.set(&mut new, &json!([pattern]));
+        }
+        new
+    }
+}

@@ -1,0 +1,103 @@
+//! Migrates the state when the cluster agrees on a later release. All steps are part of that one entry, so a crash
+//! leaves the state either before or after them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_state::{ClusterState, audited_changes};
+use domain::replay::Preset;
+use domain::{Actor, Allowance, AuditRecord, Capability, Fence, Policy, Release, RepoGroup, TrustLevel};
+
+use crate::apply::ApplyContext;
+use crate::apply::copies::index_existing_blobs;
+use crate::apply::latest_results::start_ref_verdicts;
+use crate::apply::policy::refresh_scopes;
+use crate::apply::ref_histories::start_ref_histories;
+use crate::apply::run_numbers::start_workflow_run_numbers;
+
+pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
+    let state = &mut *context.state;
+    let before = state.clone();
+    let gains = |capability| !before.release.has(capability) && to.has(capability);
+    state.release = to;
+
+    if gains(Capability::BlobCopies) {
+        // Every cluster begins at release 0.1. Without repositories, it has no defaults to keep.
+        let is_undecided = state.repos.is_empty() && state.recorded_defaults.is_empty();
+        if to.has(Capability::Presets) && is_undecided {
+            state.recorded_defaults.insert((), Preset::newest_in(to));
+        }
+        start_workflow_run_numbers(state);
+        index_existing_blobs(state);
+    }
+    if gains(Capability::RefHistory) {
+        start_ref_histories(state);
+    }
+    if gains(Capability::RefVerdicts) {
+        start_ref_verdicts(state);
+    }
+    if gains(Capability::StrictPresets) {
+        keep_behaviour_of(state, before.release);
+    }
+    if gains(Capability::StrictShadows) {
+        state.refresh_needed_releases();
+    }
+    if gains(Capability::OneBehaviour) {
+        state.migrate_defaults(context.fence);
+        audit_migration(state, &before, context.fence);
+    }
+
+    if gains(Capability::MachineTrust) {
+        // Earlier releases have trusted every pool.
+        for (pool, _) in before.pools.iter() {
+            context.follow_pool_trust(pool, TrustLevel::ProtectedRef);
+        }
+    }
+}
+
+/// Writes one record for all repositories, because an entry can have only one. Its target is not shortened, so that
+/// it names each of them.
+fn audit_migration(state: &mut ClusterState, before: &ClusterState, fence: Fence) {
+    let mut names_by_change: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for change in before.defaults_to_migrate() {
+        names_by_change.entry(change.to_string()).or_default().push(change.subject().to_owned());
+    }
+    if names_by_change.is_empty() {
+        return;
+    }
+
+    let parts: Vec<_> =
+        names_by_change.iter().map(|(change, names)| format!("{} {change}", names.join(", "))).collect();
+    let record = AuditRecord {
+        at: state.now,
+        actor: Actor { name: "upgrade".into(), ..Actor::default() },
+        action: "defaults.migrate".into(),
+        repo: None,
+        prefix: None,
+        target: parts.join(". ").into(),
+        refusal: None,
+        details: audited_changes(before, state).into(),
+    };
+    state.audit.insert(fence.0, Arc::new(record));
+}
+
+/// Records what the editions do not say about a release before 0.5 (docs/adr/0079).
+fn keep_behaviour_of(state: &mut ClusterState, release: Release) {
+    let of_cluster = state.preset();
+    if of_cluster.release() < release {
+        state.recorded_kept_release.insert((), release);
+    }
+    state.repos.update_all(|repo| {
+        if repo.preset().min(of_cluster).release() < release {
+            repo.kept_release = Some(release).into();
+        }
+    });
+    // Release 0.1 had one queue, in the order of priority. A new cluster also begins there, but has no repository.
+    if !release.has(Capability::QueuePolicy) && !state.repos.is_empty() && state.stored_policy.is_empty() {
+        let all = RepoGroup { repos: vec!["*".to_owned()], allowance: Allowance::default() };
+        let policy =
+            Policy { aging_seconds: 24 * 3600, groups: [("all".into(), all)].into(), ..Policy::default() };
+        state.stored_policy.insert((), Arc::new(policy));
+        refresh_scopes(state);
+    }
+}
