@@ -363,6 +363,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
+    ("tests/bench", &["api", "client", "domain", "raft-store", "state-machine", "testbed", "transport"]),
     ("tests/chaos", &["domain", "testbed"]),
     ("tests/crash", &["cluster-state", "domain", "raft-store", "state-machine"]),
     ("tests/rules", &["cluster-state", "codec", "domain", "planner", "state-machine"]),

@@ -162,22 +162,40 @@ pub fn never(file: &File) -> Vec<Violation> {
     rules.iter().flat_map(|rule| matches(file, &code, rule.pattern, rule.why)).collect()
 }
 
-/// The files that say which release has added a capability, an edition, an option, or a version of the workers' protocol.
+/// The files that say which release has added a capability, an old rule, an option, or a version of the workers' protocol.
 const RELEASE_TABLES: &[&str] = &[
     "crates/state/domain/src/capability.rs",
-    "crates/state/domain/src/edition.rs",
-    "crates/state/domain/src/new_default.rs",
+    "crates/state/domain/src/replay.rs",
+    "crates/state/cluster-state/src/replay/mod.rs",
     "crates/state/cluster-state/src/options/table.rs",
     "workers/src/protocol.rs",
 ];
 
-/// Reports product code that names a release. `Release::FIRST` is allowed, because it stands for no capability.
-pub fn releases(file: &File) -> Vec<Violation> {
-    let is_product = file.is_rust()
+fn is_product(file: &File) -> bool {
+    file.is_rust()
         && !file.is_test_code()
         && !file.path.starts_with("tests/")
-        && !file.path.ends_with("_tests.rs");
-    if !is_product || !file.text.contains("Release::") || RELEASE_TABLES.contains(&file.path.as_str()) {
+        && !file.path.ends_with("_tests.rs")
+}
+
+/// Reports product code outside the core that asks for an old rule, which only the replay of old logs may do.
+pub fn old_rules(file: &File) -> Vec<Violation> {
+    let may_ask = file.text.contains("OldRule") || file.text.contains("preset");
+    if !is_product(file) || !may_ask || file.path.starts_with("crates/state/") {
+        return Vec::new();
+    }
+    let pattern = r"\bOldRule\b|\.\s*preset\s*\(";
+    matches(
+        file,
+        &code_only(&file.text),
+        pattern,
+        "only old logs follow old rules; give everybody today's behaviour",
+    )
+}
+
+/// Reports product code that names a release. `Release::FIRST` is allowed, because it stands for no capability.
+pub fn releases(file: &File) -> Vec<Violation> {
+    if !is_product(file) || !file.text.contains("Release::") || RELEASE_TABLES.contains(&file.path.as_str()) {
         return Vec::new();
     }
     let code = without_tests(&code_only(&file.text)).replace("Release::FIRST", "");
@@ -285,6 +303,14 @@ mod tests {
         assert_eq!(count("actors/tests/a.rs", comparison), 0);
         assert_eq!(count("crates/state/domain/src/capability.rs", comparison), 0);
         assert_eq!(count("actors/src/a.rs", "Release::FIRST.max(Release::current())"), 0);
+    }
+
+    #[test]
+    fn old_rules_are_reported_outside_the_core() {
+        let count = |path| old_rules(&File::sample(path, "state.repo_follows(id, OldRule::NoWarmUps)")).len();
+
+        assert_eq!(count("actors/src/a.rs"), 1);
+        assert_eq!(count("crates/state/state-machine/src/a.rs"), 0);
     }
 
     #[test]

@@ -163,26 +163,6 @@ pub fn length(file: &File) -> Vec<Violation> {
     vec![Violation::new(&file.path, 0, format!("{words} words, the limit is {MAX_WORDS}: split it by topic"))]
 }
 
-/// Reports pages that speak of editions, although the manual describes only the newest. The pages on upgrades, the
-/// generated reference and the decisions may.
-pub fn editions(file: &File) -> Vec<Violation> {
-    let is_exempt =
-        ["docs/operations/editions.md", "docs/operations/upgrade", "docs/adr/", "docs/SUMMARY.md"]
-            .iter()
-            .any(|start| file.path.starts_with(start));
-    if !is_manual(file) || is_exempt || file.text.contains(GENERATED) {
-        return Vec::new();
-    }
-
-    let mentions = file
-        .text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| line.to_lowercase().replace("editions.md", "").contains("edition"));
-    let advice = "describe the newest edition here, and the older ones in docs/operations/editions.md";
-    mentions.map(|(index, _)| Violation::new(&file.path, index + 1, advice.to_owned())).collect()
-}
-
 /// The changelog is no part of the manual: it grows, and names what no longer exists.
 fn is_manual(file: &File) -> bool {
     let is_at_root = !file.path.contains('/');

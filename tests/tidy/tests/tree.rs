@@ -129,8 +129,8 @@ fn pages_are_short() {
 }
 
 #[test]
-fn only_pages_on_upgrades_mention_editions() {
-    check_each(documents::editions);
+fn only_the_core_knows_old_rules() {
+    check_each(boundaries::old_rules);
 }
 
 #[test]

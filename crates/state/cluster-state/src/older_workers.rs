@@ -1,4 +1,4 @@
-//! Lets workers stay behind the agreed release (docs/adr/0079).
+//! Lets workers stay behind the agreed release (docs/adr/0051).
 
 use domain::{Capability, Node, NodeId, Release, WorkerKind};
 

@@ -81,7 +81,7 @@ fn audit_migration(state: &mut ClusterState, before: &ClusterState, fence: Fence
     state.audit.insert(fence.0, Arc::new(record));
 }
 
-/// Records what the editions do not say about a release before 0.5 (docs/adr/0079).
+/// Records what the editions do not say about a release before 0.5 (docs/adr/0051).
 fn keep_behaviour_of(state: &mut ClusterState, release: Release) {
     let of_cluster = state.preset();
     if of_cluster.release() < release {
