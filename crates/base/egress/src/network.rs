@@ -73,6 +73,8 @@ pub struct Network {
     is_proxy_configured: bool,
     /// In PEM format.
     private_cas: Option<String>,
+    /// Whether the configuration names them, and not the environment.
+    are_cas_configured: bool,
     /// When looking up each name has timed out.
     slow_names: Mutex<BTreeMap<String, Instant>>,
     /// The names that were last reached directly. A failed lookup must not send their tokens to the proxy.
@@ -141,6 +143,7 @@ impl Network {
         }
         if !settings.ca_file.as_os_str().is_empty() {
             network.private_cas = Some(read_certificates(&settings.ca_file)?);
+            network.are_cas_configured = true;
         }
         Ok(network)
     }
@@ -165,6 +168,7 @@ impl Network {
             no_proxy,
             is_proxy_configured: false,
             private_cas: (!pems.is_empty()).then(|| pems.concat()),
+            are_cas_configured: false,
             slow_names: Mutex::default(),
             inside_names: Mutex::default(),
         }
@@ -290,6 +294,12 @@ impl Network {
     #[must_use]
     pub fn private_cas(&self) -> Option<&str> {
         self.private_cas.as_deref()
+    }
+
+    /// Like [`Self::private_cas`], for a client that reads the variables itself.
+    #[must_use]
+    pub fn configured_cas(&self) -> Option<&str> {
+        self.private_cas().filter(|_| self.are_cas_configured)
     }
 
     /// Returns the machine's CAs and the private ones in PEM format, for programs that take one file. Blocking.

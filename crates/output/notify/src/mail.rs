@@ -129,7 +129,7 @@ impl Mailer {
             Security::StartTls => Transport::starttls_relay(&self.host),
             Security::None => Ok(Transport::builder_dangerous(&self.host)),
         };
-        let builder = match (egress::network().private_cas(true), &self.security) {
+        let builder = match (egress::network().private_cas(), &self.security) {
             (Some(pem), Security::Tls) => {
                 builder.and_then(|builder| Ok(builder.tls(Tls::Wrapper(self.trusting(pem)?))))
             }

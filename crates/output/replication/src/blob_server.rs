@@ -6,7 +6,7 @@ use bytes::Bytes;
 use domain::{Blob, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use storage::blobs::{ByteStream, Source};
+use storage::blobs::ByteStream;
 use traced::blocking;
 
 use crate::ClusterStorage;

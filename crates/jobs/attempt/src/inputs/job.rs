@@ -254,10 +254,7 @@ impl JobInputs {
         let mut services = sequencer.evaluate_services()?;
         let of_services = services.iter_mut().map(|service| &mut service.container);
         of_services.chain([&mut container]).for_each(containers::options::add_volumes_and_ports);
-        let notices = state
-            .influences_on(own_attempt)
-            .iter()
-            .map(|one| influence_notice(&*state, own_attempt, one, &run.event));
+        let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
         inputs.restriction_notices.extend(notices);
         let volumes = repo.as_ref().map(|(id, _)| (*id, state.volumes_for(own_attempt, node.options.node)));
         let docker = repo

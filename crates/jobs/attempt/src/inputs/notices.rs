@@ -1,18 +1,10 @@
 //! The lines at the start of a log that say what a job is denied.
 
-use cluster_state::JobView;
-use domain::{AttemptId, Event, Influence, Shadow};
+use domain::{Event, Influence, Shadow};
 
 /// Tells the user what an influence takes from the job.
-pub(crate) fn influence_notice(
-    state: &JobView,
-    attempt: AttemptId,
-    influence: &Influence,
-    event: &Event,
-) -> String {
-    let more = if !state.is_restricted_by(attempt.job.run, influence) {
-        ""
-    } else if influence.level < event.privilege() {
+pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
+    let more = if influence.level < event.privilege() {
         ", its identity tokens have another subject, and it saves no caches"
     } else if influence.is_foreign_to(event) {
         ", and it saves no caches"

@@ -124,7 +124,7 @@ pub(super) fn filter() -> Vec<sock_filter> {
 /// Does the filter's work for a process that enters a call without one. Returns whether the filter would stop it.
 pub(super) fn filter_by_hand(pid: i32, architecture: u32, number: u64) -> bool {
     let is_listed = CALLS.iter().flat_map(Calls::numbers).any(|known| u64::from(*known) == number);
-    if architecture == ARCHITECTURE && number == IO_URING_SETUP.into() {
+    if architecture == ARCHITECTURE && number == u64::from(IO_URING_SETUP) {
         // If this fails, the use of the ring counts as untraceable.
         drop(refuse_io_uring(pid));
     }

@@ -136,7 +136,7 @@ fn warn_of_unread_variable(scheme: &str) {
 
 /// Returns None unless the configuration names CAs. The client reads those of `SSL_CERT_FILE` itself.
 fn trusting_private_cas() -> Result<Option<ClientOptions>, object_store::Error> {
-    let Some(pem) = egress::network().private_cas(false) else { return Ok(None) };
+    let Some(pem) = egress::network().configured_cas() else { return Ok(None) };
     let all = Certificate::from_pem_bundle(pem.as_bytes())?;
     Ok(Some(all.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate)))
 }
