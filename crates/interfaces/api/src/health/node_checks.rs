@@ -274,6 +274,11 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
         return vec![finding.with_nodes(&nodes)];
     }
 
+    let behind = facts.state.nodes.iter().filter(|(_, node)| facts.state.older_release_of(node).is_some());
+    let behind = finding_for(&Vec::from_iter(behind.map(|(_, node)| node.name.as_str())), |nodes| {
+        let problem = format!("an earlier release runs on {nodes}");
+        Finding::new(Notice, problem, "upgrade these workers, or their machine image")
+    });
     let (unregistered, awaited): (Vec<&str>, Vec<&str>) = facts
         .state
         .nodes_that_delay_upgrade()
@@ -291,5 +296,5 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             format!("an earlier release runs on {nodes}, so the cluster stays on release {release}");
         Finding::new(Notice, problem, "upgrade or remove these nodes")
     });
-    awaited.into_iter().chain(unregistered).collect()
+    awaited.into_iter().chain(unregistered).chain(behind).collect()
 }

@@ -74,7 +74,6 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
 
 async fn start_rerun(api: &Api, command: Command) -> Result<RunId, Problem> {
     let propose = || async { Ok(api.store.propose(command.clone()).await.or_problem()?.reply) };
-    // Runs leave the state only since the release that has this command.
     let reply = match &command {
         Command::StartRerun(rerun) => Box::pin(api.with_run_in_state(rerun.of, propose)).await?,
         _ => propose().await?,

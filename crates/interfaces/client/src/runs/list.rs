@@ -9,6 +9,7 @@ use crate::pagination::{self, Limit, ListFormat};
 use crate::run_view::{branch, label, status, title};
 use crate::{Client, Failure, checkout_repo, hints, output, table, times, workflows};
 use api_model::dto::RunView;
+use api_model::operations::repos::GetRepo;
 use api_model::operations::run_list::ListRuns;
 use api_model::page::Page;
 
