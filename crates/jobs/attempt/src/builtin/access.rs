@@ -39,7 +39,7 @@ impl StepContext {
         let new =
             Vec::from_iter(self.node.replica.view().influences_on(self.attempt).iter().skip(known).cloned());
         for influence in new {
-            let notice = influence_notice(&*self.node.replica.view(), self.attempt, &influence, &self.event);
+            let notice = influence_notice(&influence, &self.event);
             self.output.write_line(&notice).await;
         }
         Ok(())

@@ -68,7 +68,7 @@ pub(crate) async fn keep_within_budget(
             return false;
         }
         // A peer may still be reading its log. A worker knows only the repositories of its jobs.
-        !state.repos().contains_key(&repo) && !state.workers().contains(&node.options.node)
+        !state.repos().contains(&repo) && !state.workers().contains(&node.options.node)
     };
     let mut was_over = false;
     loop {

@@ -57,9 +57,9 @@ pub(crate) async fn keep_within_budget(node: &NodeServices) -> Infallible {
 /// Returns how long saved commits stay. A single node and a worker have no `agreed_hours`.
 pub fn commit_retention(own: Retention, agreed_hours: Option<u64>, is_alone: bool) -> Duration {
     // Several peers delete no runs until they agree.
-    let fallback_hours = if is_alone { 0 } else { Retention::default().longest_run_hours() };
+    let fallback_hours = if is_alone { 0 } else { Retention::default().with_defaults().run_hours };
     let run_hours = own.run_hours.max(agreed_hours.unwrap_or(fallback_hours));
-    Duration::from_secs(Retention { run_hours, ..own }.longest_run_hours() * 3600)
+    Duration::from_secs(Retention { run_hours, ..own }.with_defaults().run_hours * 3600)
 }
 
 /// Leaves `min_free` bytes of the disk alone. Keeps the commits that evictions have saved for the `retention` of runs.
