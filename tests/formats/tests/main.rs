@@ -4,4 +4,5 @@
 
 mod frozen;
 mod releases;
+mod replay;
 mod sampler;

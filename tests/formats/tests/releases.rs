@@ -1,5 +1,7 @@
 //! Compares what nodes store and send with `released/FORMAT/`, which has the forms of that format's release.
 //!
+//! Stored records are kept for every format. Messages are kept only for the latest, because no older node can connect.
+//!
 //! `TROUPE_FREEZE=FORMAT` writes the files of a new release. It changes no file that exists.
 
 use std::collections::BTreeSet;
@@ -31,8 +33,9 @@ fn assert_unchanged(file: &str, forms_of: fn(u8) -> Forms) {
         fs::create_dir_all(released.join(&format)).unwrap();
         fs::write(path, forms_of(format.parse().unwrap()).to_text()).unwrap();
     }
-    let folders = Vec::from_iter(fs::read_dir(released).unwrap().map(Result::unwrap));
-    assert!(!folders.is_empty(), "no format is frozen");
+    let folders = fs::read_dir(released).unwrap().map(Result::unwrap);
+    let folders = Vec::from_iter(folders.filter(|folder| folder.path().join(file).exists()));
+    assert!(!folders.is_empty(), "no format has {file}");
     for folder in folders {
         let format = folder.file_name().to_str().unwrap().parse().unwrap();
         let differences =
