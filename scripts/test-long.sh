@@ -46,7 +46,7 @@ readonly PARTS=(
     "runner-image   the image of jobs"
     "setups         fresh and reused set-ups of real package managers"
     "shortcuts      histories with all shortcuts and with none"
-    "releases       the scenarios of releases 0.1 to 0.5, on their own data and on new clusters"
+    "releases       the scenarios of the latest release, on its own data and on a new cluster"
     "actions-state  the files and repositories that the built-in checkout and cache leave, beside the published ones"
     "failure-kinds  100 pull requests with pytest, flaky tests, broken bases and real faults"
     "verdicts       histories of refs, statuses and approvals"
@@ -147,7 +147,7 @@ compare_shortcuts() {
 
 compare_releases() {
     scripts/test.sh --no-tests=pass -E 'none()' &&
-        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3 0.4 0.5
+        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe"
 }
 
 compare_with_published_actions() {

@@ -100,9 +100,10 @@ list_skips() {
         tests/chaos/tests/space.rs::leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues
     skip_unless can_open_many_files "a hard limit of 11,240 open files" \
         tests/chaos/tests/connections.rs::ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds
-    skip_unless has_released_commit "the commits of earlier releases, which a shallow clone lacks" \
+    skip_unless has_released_commit "the commit of the previous release, which a shallow clone lacks" \
         tests/chaos/tests/upgrade.rs::builds_continue_during_a_rolling_upgrade_with_one_downgrade \
-        tests/chaos/tests/upgrade.rs::old_worker_joins_after_the_agreement_and_gets_the_jobs_of_its_edition \
+        tests/chaos/tests/upgrade.rs::worker_of_the_previous_release_joins_after_the_agreement_and_gets_jobs \
+        tests/chaos/tests/upgrade.rs::upgraded_follower_catches_up_with_a_leader_of_the_previous_release \
         tests/chaos/tests/upgrade.rs::scenarios_of_the_previous_release_keep_their_effects \
         tests/chaos/tests/upgrade.rs::worker_that_is_away_delays_the_agreement_and_works_when_it_returns \
         tests/chaos/tests/upgrade.rs::submits_survive_a_rolling_upgrade_with_one_downgrade
@@ -152,8 +153,8 @@ can_mount() {
 
 can_open_many_files() { [[ $(ulimit -Hn) == unlimited || $(ulimit -Hn) -ge 11240 ]]; }
 
-# This is release 0.4, the earliest that these tests start.
-has_released_commit() { git cat-file -e 7b8d41575ba94e331815fa2edf3bbf7a0c002d2b 2>/dev/null; }
+# This is `released::PREVIOUS` of tests/chaos.
+has_released_commit() { git cat-file -e 2caab410b9415bdebd87419f7a0ff847b5e4d623 2>/dev/null; }
 
 has_sccache() { [[ $(sccache --help 2>/dev/null) =~ WebDAV:\ +true ]]; }
 can_get_sccache() { has_sccache || on_path micromamba; }

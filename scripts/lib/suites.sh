@@ -21,9 +21,9 @@ readonly SLOWER_TESTS='(
     package(node) and not (
         test(/^(api|artifacts|bad_ingress|caches|config|events|hooks|manual|members|openapi|secrets|settings|unit)::/)
         or test(/^(cli|cli_addresses|cli_artifacts|cli_durations|cli_logs|cli_run|doors|own_workflows|slots)::/)
-        or test(/^(editions|interfaces|request_log|web|web_admin|web_log|web_settings)::/)
+        or test(/^(interfaces|request_log|web|web_admin|web_log|web_settings)::/)
     )
-    or package(ledger) or package(verdict) or package(memory)
+    or package(bench) or package(ledger) or package(verdict) or package(memory)
     or package(rules) and test(/^scheduling::history_on_5000_nodes/)
     or package(simulation) and test(=a_seed_is_one_history)
     or package(actors) and test(/::javascript_action_of_another_repository/)
@@ -40,7 +40,7 @@ readonly FIRST_REAL_TESTS='(
     or package(node) and test(=docker_shells::shell_in_a_warm_container_has_the_variables_of_its_job)
 )'
 
-readonly GOLDEN_DATA='package(chaos) and binary(main) and test(/^golden::/)'
+readonly GOLDEN_DATA='package(chaos) and binary(main) and test(/^(golden|migration)::/)'
 
 # The tests of the API and the pages. Those that are left out read the state directly, or count connections.
 readonly READERS_OF_RUNS='package(node) and (

@@ -4,7 +4,7 @@ import json
 
 from harness.processes import until
 from harness.project import CHECKOUT, Project, job, workflow
-from scenario import EVERY_RELEASE, Correction, Steps, documented
+from scenario import Steps, documented
 
 
 def hold_deployment(project: Project) -> str:
@@ -15,7 +15,7 @@ def hold_deployment(project: Project) -> str:
     return run
 
 
-@documented(EVERY_RELEASE, before="held", outcome="succeeded")
+@documented(before="held", outcome="succeeded")
 def deployment_waits_for_its_approval(project: Project) -> Steps:
     run = hold_deployment(project)
     yield None
@@ -24,14 +24,7 @@ def deployment_waits_for_its_approval(project: Project) -> Steps:
     yield project.effects(run) | {"before": before}
 
 
-@documented(
-    "0.1 0.2 0.3",
-    Correction("A call without options silently turned the approval off.", {"needs_approval": True, "succeeds": False}),
-    needs_edition="The call must fail, so that the script notices. Release 0.4 promises that it succeeds.",
-    needs_approval=False,
-    succeeds=True,
-)
-@documented("0.4 0.5", needs_approval=True, succeeds=True)
+@documented(needs_approval=True, succeeds=True)
 def environment_is_set_without_options(project: Project) -> Steps:
     hold_deployment(project)
     yield None
@@ -40,13 +33,7 @@ def environment_is_set_without_options(project: Project) -> Steps:
     yield {"needs_approval": environment["approval"], "succeeds": done.returncode == 0}
 
 
-@documented(
-    "0.1 0.2 0.3",
-    Correction("A job that waited for an approval deployed without one.", {"outcome": "failed", "names_failure": True}),
-    outcome="succeeded",
-)
-@documented("0.4", Correction("The command did not say that it had failed a job.", {"names_failure": True}), outcome="failed")
-@documented("0.5", outcome="failed", names_failure=True)
+@documented(outcome="failed", names_failure=True)
 def environment_is_removed_while_a_job_waits(project: Project) -> Steps:
     run = hold_deployment(project)
     yield None
@@ -54,19 +41,7 @@ def environment_is_removed_while_a_job_waits(project: Project) -> Steps:
     yield project.effects(run) | {"names_failure": f"{run}.0" in done.stderr, "code": done.returncode}
 
 
-@documented(
-    "0.3",
-    Correction("Disabling a repository deleted its secrets and settings.", {"keeps_secret": True, "says_removed": False}),
-    keeps_secret=False,
-    says_removed=True,
-)
-@documented(
-    "0.4",
-    needs_edition="The field `removed` has the name. Release 0.5 promises that it is empty.",
-    keeps_secret=True,
-    says_removed=True,
-)
-@documented("0.5", keeps_secret=True, says_removed=False)
+@documented(keeps_secret=True, says_removed=False)
 def repository_is_disabled_and_enabled_again(project: Project) -> Steps:
     node = project.node
     credentials = {"token": "of-ann", "client_id": "troupe", "client_secret": "not-a-real-secret"}
@@ -80,7 +55,7 @@ def repository_is_disabled_and_enabled_again(project: Project) -> Steps:
     yield {"keeps_secret": "WORD" in project.cli("secret list REPO"), "says_removed": answer["removed"] == project.name}
 
 
-@documented(EVERY_RELEASE, keeps_secret=False, outcome="succeeded")
+@documented(keeps_secret=False, outcome="succeeded")
 def removed_repository_loses_its_secrets_but_not_its_runs(project: Project) -> Steps:
     project.register(workflow(old=job("true")))
     project.cli("secret set REPO WORD", given="sesame")
@@ -92,8 +67,7 @@ def removed_repository_loses_its_secrets_but_not_its_runs(project: Project) -> S
     yield project.effects(run) | {"keeps_secret": "WORD" in project.cli("secret list REPO")}
 
 
-@documented("0.1 0.2", needs_edition="A dispatch takes main. Release 0.3 promises the default branch.", got="main live")
-@documented("0.3 0.4 0.5", got="trunk live")
+@documented(got="trunk live")
 def dispatch_names_no_ref(project: Project) -> Steps:
     on = {"workflow_dispatch": {"inputs": {"to": {"default": "test"}}}}
     project.register(workflow(on, say=job("echo saw got=$GITHUB_REF_NAME ${{ inputs.to }}")))
@@ -103,14 +77,14 @@ def dispatch_names_no_ref(project: Project) -> Steps:
     yield project.effects(run)
 
 
-@documented(EVERY_RELEASE, output="hello\n", code=1)
+@documented(output="hello\n", code=1)
 def followed_job_gives_its_output_and_its_failure(project: Project) -> Steps:
     yield None
     done = project.node.try_cli("submit --follow --label peer --env WORD=hello", "echo $WORD; exit 7")
     yield {"output": done.stdout, "code": done.returncode}
 
 
-@documented(EVERY_RELEASE, is_same_run=True, outcome="cancelled")
+@documented(is_same_run=True, outcome="cancelled")
 def key_finds_the_queued_run_again(project: Project) -> Steps:
     submit = "submit true --label nowhere --key once"
     run = project.cli(submit)
@@ -120,7 +94,7 @@ def key_finds_the_queued_run_again(project: Project) -> Steps:
     yield project.effects(run) | {"is_same_run": again == run}
 
 
-@documented(EVERY_RELEASE, reads=0, submits=False)
+@documented(reads=0, submits=False)
 def token_keeps_its_right(project: Project) -> Steps:
     token = project.cli("token create reader --right read")
     yield None
@@ -128,28 +102,7 @@ def token_keeps_its_right(project: Project) -> Steps:
     yield {"reads": codes[0], "submits": codes[1] == 0, "refusal": codes[1]}
 
 
-@documented(
-    "0.4",
-    Correction(
-        "A repository that was switched to edition 0.3 still had some defaults of 0.4.",
-        {"code": 4, "branch": None},
-        is_only_for_new_clusters=True,
-    ),
-    code=0,
-    branch="main",
-)
-@documented("0.5", code=4, branch=None)
-def older_edition_keeps_what_its_last_release_did(project: Project) -> Steps:
-    project.register(workflow(test=job("true")), reports_to="gitlab")
-    project.cli("edition upgrade REPO --to 0.3")
-    project.cli("environment set REPO live --approval")
-    yield None
-    done = project.node.try_cli(f"environment set {project.name} live")
-    yield project.build("new") | {"code": done.returncode, "branch": project.final_status("troupe / CI").get("ref")}
-
-
-@documented("0.1 0.2", needs_edition="The actor is the token's id. Release 0.3 promises its name.", has_name=False)
-@documented("0.3 0.4 0.5", has_name=True)
+@documented(has_name=True)
 def token_is_the_actor(project: Project) -> Steps:
     project.register(workflow("workflow_dispatch", say=job("echo saw actor=$GITHUB_ACTOR")))
     token = project.cli("token create starter --right submit")
@@ -158,12 +111,7 @@ def token_is_the_actor(project: Project) -> Steps:
     yield {"has_name": project.effects(run)["actor"] == "token:starter"}
 
 
-@documented(
-    "0.2",
-    needs_edition="The filter leaves out the branch's pull requests. Release 0.3 promises to find them.",
-    finds_pull_request=False,
-)
-@documented("0.3 0.4 0.5", finds_pull_request=True)
+@documented(finds_pull_request=True)
 def runs_are_filtered_by_branch(project: Project) -> Steps:
     project.register(workflow("pull_request", test=job("true")))
     yield None
@@ -172,7 +120,7 @@ def runs_are_filtered_by_branch(project: Project) -> Steps:
     yield {"finds_pull_request": run in [one["id"] for one in found]}
 
 
-@documented("0.5", is_rerun=True, found=2)
+@documented(is_rerun=True, found=2)
 def build_number_names_the_latest_rerun(project: Project) -> Steps:
     project.register(workflow(test=job("true")))
     [run] = project.push("old")
@@ -185,7 +133,7 @@ def build_number_names_the_latest_rerun(project: Project) -> Steps:
     yield {"is_rerun": shown["id"] == rerun, "found": len(found)}
 
 
-@documented("0.5", state="failure")
+@documented(state="failure")
 def commit_stays_red_after_its_run_is_deleted(project: Project) -> Steps:
     project.register(workflow(test=job("false")))
     [run] = project.push("old")
@@ -196,7 +144,7 @@ def commit_stays_red_after_its_run_is_deleted(project: Project) -> Steps:
     yield {"state": verdict["state"]}
 
 
-@documented("0.5", kinds=["new", "base"])
+@documented(kinds=["new", "base"])
 def failure_is_new_until_main_has_it(project: Project) -> Steps:
     project.register(workflow(test=job(CHECKOUT, "grep good NOTE")))
     project.build("good")
@@ -210,7 +158,7 @@ def failure_is_new_until_main_has_it(project: Project) -> Steps:
     yield {"kinds": [kind_of("bad", "main"), kind_of("worse", "topic")]}
 
 
-@documented("0.5", differences_before=1, colour="green", differences_after=0)
+@documented(differences_before=1, colour="green", differences_after=0)
 def file_of_settings_is_applied(project: Project) -> Steps:
     project.register(workflow(say=job("echo saw colour=${{ vars.COLOUR }}")))
     project.cli("variable set REPO COLOUR blue")

@@ -4,9 +4,9 @@ import shlex
 import sys
 
 from harness.project import CHECKOUT, Project, action, job, workflow
-from scenario import EVERY_RELEASE, Steps, documented
+from scenario import Steps, documented
 
-# From edition 0.5, the name ends with a number that differs in each job.
+# The name ends with a number that differs in each job.
 PRINT_RUNNER = "echo saw runner=${{ runner.name }} | tr -d 0-9"
 PRINT_SUBJECT = """
 import base64, json, os, urllib.request as http
@@ -16,7 +16,7 @@ print("saw subject=" + json.loads(base64.urlsafe_b64decode(token.split(".")[1] +
 """
 
 
-@documented(EVERY_RELEASE, note="new", secret="***", length="6", variable="blue", number="2")
+@documented(note="new", secret="***", length="6", variable="blue", number="2")
 def push_gets_sources_secrets_and_variables(project: Project) -> Steps:
     script = """echo saw note=$(cat NOTE); echo saw secret=$WORD; echo saw length=${#WORD}
         echo saw variable=${{ vars.COLOUR }}; echo saw number=$GITHUB_RUN_NUMBER
@@ -29,19 +29,14 @@ def push_gets_sources_secrets_and_variables(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented(
-    "0.1 0.2 0.3 0.4",
-    needs_edition="`runner.name` is the node's name. Release 0.5 promises another name in each job.",
-    runner="peer",
-)
-@documented("0.5", runner="peer-")
+@documented(runner="peer-")
 def runner_is_named_after_its_node(project: Project) -> Steps:
     project.register(workflow(say=job(PRINT_RUNNER)))
     yield None
     yield project.build("new")
 
 
-@documented(EVERY_RELEASE, cached="old")
+@documented(cached="old")
 def branch_restores_the_cache_of_main(project: Project) -> Steps:
     script = "test -f kept || cp NOTE kept; echo saw cached=$(cat kept)"
     project.register(workflow(build=job(CHECKOUT, action("cache", path="kept", key="one"), script)))
@@ -50,7 +45,7 @@ def branch_restores_the_cache_of_main(project: Project) -> Steps:
     yield project.build("new", "topic")
 
 
-@documented(EVERY_RELEASE, passed="old", downloaded=["old"])
+@documented(passed="old", downloaded=["old"])
 def old_run_keeps_its_artifact_and_runs_again(project: Project) -> Steps:
     build = job(CHECKOUT, action("upload-artifact", name="dist", path="NOTE"))
     use = job(action("download-artifact", name="dist"), "echo saw passed=$(cat NOTE)", needs="build")
@@ -64,7 +59,7 @@ def old_run_keeps_its_artifact_and_runs_again(project: Project) -> Steps:
     yield project.effects(project.cli(f"run rerun {run}")) | {"downloaded": files}
 
 
-@documented(EVERY_RELEASE, outcome="failed", result="failure", status="failure")
+@documented(outcome="failed", result="failure", status="failure")
 def failure_skips_later_jobs_and_reaches_the_forge(project: Project) -> Steps:
     test = job("exit ${{ matrix.code }}", strategy={"fail-fast": False, "matrix": {"code": [0, 1]}})
     report = job("echo saw result=${{ needs.test.result }}", needs="test") | {"if": "failure()"}
@@ -73,13 +68,7 @@ def failure_skips_later_jobs_and_reaches_the_forge(project: Project) -> Steps:
     yield project.build("new") | {"status": project.final_status("troupe / CI")["state"]}
 
 
-@documented(
-    "0.3",
-    needs_edition="The job keeps main's identity and saves caches. Release 0.4 promises that it loses both.",
-    subject="ref:refs/heads/main",
-    saves_cache=True,
-)
-@documented("0.4 0.5", subject="untrusted_input", saves_cache=False)
+@documented(subject="untrusted_input", saves_cache=False)
 def job_of_main_also_checks_out_pages(project: Project) -> Steps:
     project.git("switch", "--quiet", "--orphan", "gh-pages")
     project.commit("index.html", "hello")
@@ -96,35 +85,14 @@ def job_of_main_also_checks_out_pages(project: Project) -> Steps:
     yield project.build("new") | {"saves_cache": "of-pages" in project.cli("cache list REPO")}
 
 
-@documented(
-    "0.2 0.3",
-    needs_edition="Each workflow has a status under its path. Release 0.4 promises one shared status and no other.",
-    states=["success", "failure"],
-)
-def workflows_of_one_name_report_under_their_paths(project: Project) -> Steps:
-    """Only the upgrade page of 0.4 says that the earlier releases did so."""
-    project.register(workflow(test=job("true")), reports_to="github")
-    project.commit(".github/workflows/twin.yml", workflow(test=job("false")))
-    yield None
-    project.push("new")
-    yield {"states": [project.final_status(f"troupe / .github/workflows/{file}.yml")["state"] for file in ("ci", "twin")]}
-
-
-@documented("0.1 0.2 0.3", needs_edition="The status names no branch. Release 0.4 promises that it does.", branch=None)
-@documented("0.4 0.5", branch="main")
+@documented(branch="main")
 def status_reaches_gitlab(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="gitlab")
     yield None
     yield project.build("new") | {"branch": project.final_status("troupe / CI").get("ref")}
 
 
-@documented(
-    "0.2 0.3 0.4",
-    needs_edition="`secrets.GITEA_TOKEN` is empty. Release 0.5 promises that it holds the job's token.",
-    direct="",
-    called="",
-)
-@documented("0.5", direct="******", called="***")
+@documented(direct="******", called="***")
 def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     first = job("echo saw direct=${{ secrets.GITEA_TOKEN }}$FORGEJO_TOKEN")
     call = {"uses": "./.gitea/workflows/called.yml", "needs": "first", "if": "needs.first.result == 'success'"}
@@ -136,14 +104,7 @@ def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented(
-    "0.4",
-    needs_edition="A worker of 0.4 does not know the defaults of edition 0.5, so it gets no jobs of that edition.",
-    outcome="succeeded",
-    got="new ***",
-    runner="worker",
-)
-@documented("0.5", outcome="succeeded", got="new ***", runner="worker-")
+@documented(outcome="succeeded", got="new ***", runner="worker-")
 def worker_joins_from_an_unchanged_image(project: Project) -> Steps:
     script = "echo saw got=$(cat NOTE) ${{ secrets.WORD }}"
     build = job(CHECKOUT, script, PRINT_RUNNER, action("upload-artifact", name="dist", path="NOTE")) | {"runs-on": "worker"}
@@ -154,7 +115,7 @@ def worker_joins_from_an_unchanged_image(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented("0.5", states=["success", "failure"])
+@documented(states=["success", "failure"])
 def one_status_covers_all_workflows(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="github")
     project.build("old")
@@ -165,7 +126,7 @@ def one_status_covers_all_workflows(project: Project) -> Steps:
     yield {"states": [before, project.final_status("troupe")["state"]]}
 
 
-@documented("0.5", subject="ref:refs/heads/main")
+@documented(subject="ref:refs/heads/main")
 def trusted_checkout_of_pages_keeps_the_identity(project: Project) -> Steps:
     project.git("switch", "--quiet", "--orphan", "gh-pages")
     project.commit("index.html", "hello")
@@ -180,7 +141,7 @@ def trusted_checkout_of_pages_keeps_the_identity(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented("0.5", outcome="cancelled")
+@documented(outcome="cancelled")
 def push_cancels_the_run_of_the_replaced_commit(project: Project) -> Steps:
     project.register(workflow(test=job("true") | {"runs-on": "nowhere"}))
     project.cli("repo add REPO --cancel-replaced true")

@@ -12,30 +12,13 @@ from harness.project import Project
 Effects = Mapping[str, object]
 Steps = Iterator[Effects | None]
 Play = Callable[[Project], Steps]
-EVERY_RELEASE = "0.1 0.2 0.3 0.4 0.5"
-
-
-@dataclass(frozen=True)
-class Correction:
-    """An exception to the promise that a program keeps its effects. docs/operations/upgrade.md declares it."""
-
-    # What the release did wrong.
-    wrong_result: str
-    # The effects that must differ today.
-    effects: Effects
-    # If true, a cluster that the release has set up keeps the old effects.
-    is_only_for_new_clusters: bool = False
 
 
 @dataclass(frozen=True)
 class Scenario:
     play: Play
-    releases: list[str]
     # The release itself must have these effects, so that two failures cannot pass for the same behaviour.
     promised: Effects
-    correction: Correction | None
-    # Why the old and the new behaviour cannot coexist. If there is a reason, the new cluster names the release's edition.
-    needs_edition: str
 
     @property
     def name(self) -> str:
@@ -45,11 +28,9 @@ class Scenario:
 SCENARIOS: list[Scenario] = []
 
 
-def documented(
-    releases: str, correction: Correction | None = None, needs_edition: str = "", **promised: object
-) -> Callable[[Play], Play]:
+def documented(**promised: object) -> Callable[[Play], Play]:
     def register(play: Play) -> Play:
-        SCENARIOS.append(Scenario(play, releases.split(), promised, correction, needs_edition))
+        SCENARIOS.append(Scenario(play, promised))
         return play
 
     return register

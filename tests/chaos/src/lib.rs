@@ -19,6 +19,7 @@ pub mod hangs;
 pub mod history;
 pub mod languages;
 pub mod losses;
+pub mod migration;
 pub mod missing;
 pub mod oracle;
 pub mod project;

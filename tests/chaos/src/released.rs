@@ -1,4 +1,4 @@
-//! The binary of a released commit. This build must work with it in one cluster, and must open its data.
+//! The released commits. This build must open the data of all, and work in one cluster with the last.
 
 use std::path::PathBuf;
 
@@ -14,8 +14,13 @@ pub const THIRD: &str = "d635165521cfe89912b8fd0d0e7d88566640c9db";
 pub const FOURTH: &str = "7b8d41575ba94e331815fa2edf3bbf7a0c002d2b";
 /// Release 0.5. All later builds must open its data.
 pub const FIFTH: &str = "ff9bbf516912985f4313b850b245ea818eea8b7b";
+/// Release 0.6. All later builds must open its data.
+pub const SIXTH: &str = "2caab410b9415bdebd87419f7a0ff847b5e4d623";
 /// The release whose nodes must work in one cluster with this build. `.config/nextest.toml` has it built first.
-pub const PREVIOUS: &str = FIFTH;
+pub const PREVIOUS: &str = SIXTH;
+
+/// The release of this build, as the API names it.
+pub const CURRENT: &str = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
 
 /// Returns the path of the binary. Builds it if necessary (`scripts/dev/released-binary.sh`). The error says why
 /// it is not available.

@@ -3,7 +3,7 @@
 use chaos::cluster::{Cluster, NO_ACTIONS, Plan};
 use chaos::node::Node;
 use chaos::push::{Webhook, register, run_of};
-use chaos::{now_millis, released, until};
+use chaos::{now_millis, until};
 use fixtures::GitServer;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -138,22 +138,6 @@ async fn jump_of_the_only_peer_deletes_nothing_and_its_correction_ends_it() {
     set_clock(&cluster.nodes[0], 0);
     health_says(&cluster.nodes[0], 0, "the cluster's time was set back by").await;
     belongings.are_kept(&cluster.nodes[0]).await;
-    tells_true_time(&cluster, 0).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn upgrade_ends_a_future_time_that_release_0_3_has_stored() {
-    let binary = Some(released::binary(released::THIRD).unwrap());
-    let mut cluster = Cluster::start_with(&Plan { binary, ..plan(1) }).await;
-    set_clock(&cluster.nodes[0], YEAR_MS);
-    build_on(&cluster, 0).await;
-    set_clock(&cluster.nodes[0], 0);
-    assert_ne!(cluster.nodes[0].cli(&["token", "create", "next", "--right", "worker"]).code, 0);
-    cluster.nodes[0].stop();
-    cluster.nodes[0].binary = None;
-    cluster.start_node(0);
-    health_says(&cluster.nodes[0], 0, "the cluster's time was set back by").await;
-    drop(cluster.nodes[0].cli(&["token", "create", "next", "--right", "worker"]).expect_success());
     tells_true_time(&cluster, 0).await;
 }
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use chaos::client::Client;
 use chaos::cluster::Cluster;
-use chaos::golden::{self, Golden, Project, old_runs};
+use chaos::golden::{self, Golden, Project, Seen, old_runs};
 use chaos::node::Node;
 use chaos::push::Webhook;
 use chaos::stored::{blobs, until_copied};
-use chaos::{released, until};
+use chaos::{migration, released, until};
 use fixtures::MockForge;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -40,13 +40,24 @@ async fn data_of_the_fifth_release_opens_unchanged_and_its_cluster_continues() {
     opens_and_continues(released::FIFTH).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_the_sixth_release_opens_unchanged_and_its_cluster_continues() {
+    opens_and_continues(released::SIXTH).await;
+}
+
 async fn opens_and_continues(commit: &str) {
     let (dir, stored) = golden::unpacked(&golden::of(commit));
     let project = Project::kept(dir.path());
+    let expected = migration::migrated(&stored.seen);
+
     let mut cluster = golden::open(dir, stored.at, &stored.token).await;
-    shows_the_same(&cluster, &stored).await;
+    cluster.agreed_on(released::CURRENT).await;
+    shows_the_same(&cluster, &expected, stored.at).await;
+
     move_runs_out_of_memory(&mut cluster).await;
-    shows_the_same(&cluster, &stored).await;
+    shows_the_same(&cluster, &expected, stored.at).await;
+    assert_eq!(migration::recorded(&cluster.nodes[0]).await, migration::behind(&stored.seen));
+
     its_settings_apply(&cluster).await;
     golden::go_on(&mut cluster, stored.at + golden::SCHEDULE_AFTER).await;
     goes_on(&cluster, &project).await;
@@ -62,14 +73,12 @@ async fn output_of_the_first_release_gets_copies_and_survives_the_loss_of_its_no
     cluster.destroy(victim);
     let mut before = stored.seen;
     before.retain(|request, _| request.ends_with("/log") || request.contains("/artifacts"));
-    let requests: Vec<_> = before.keys().cloned().collect();
     for node in cluster.running() {
-        let found = golden::differences(&before, &golden::look(node, &requests).await, stored.at);
-        assert!(found.is_empty(), "{}:\n{}", node.name, found.join("\n"));
+        golden::assert_shows(node, &before, stored.at).await;
     }
     // This includes the caches, which the API does not serve.
     let left: Vec<_> = cluster.running().flat_map(|node| blobs(&node.data())).collect();
-    assert!(!files[victim].is_empty() && !requests.is_empty());
+    assert!(!files[victim].is_empty());
     for file in &files[victim] {
         assert!(left.iter().any(|copy| copy.digest == file.digest && copy.is_intact()), "{file:?} is lost");
     }
@@ -135,6 +144,65 @@ async fn peer_of_the_third_release_is_recovered_alone_and_takes_work() {
     until_work_is_taken(&cluster.nodes[0]).await;
 }
 
+/// Release 0.1 had no backups.
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_of_the_second_to_fifth_release_restore() {
+    for commit in [released::SECOND, released::THIRD, released::FOURTH, released::FIFTH] {
+        let (dir, stored) = golden::unpacked(&golden::of(commit));
+        let mut cluster = golden::stopped(dir, stored.at, &stored.token).await;
+        let restored = golden::restore_snapshot(&cluster, &stored);
+        start_restored(&mut cluster, &restored).await;
+        let node = &cluster.nodes[0];
+
+        // The snapshot has the first of the two rounds.
+        let mut behind = migration::behind(&stored.seen);
+        behind.retain(|name| !name.contains("-2"));
+        assert_eq!(migration::recorded(node).await, behind, "{commit}");
+
+        let runs = Client::of(node).all("/v1/runs", "&outcome=succeeded").await.unwrap();
+        golden::assert_shows(node, &output_of(&runs, &stored), stored.at).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_of_the_sixth_release_restores() {
+    let (dir, stored) = golden::unpacked(&golden::of(released::SIXTH));
+    let mut cluster = golden::stopped(dir, stored.at, &stored.token).await;
+    let restored = golden::restore(&cluster, &cluster.dir.path().join(golden::BACKUP));
+    start_restored(&mut cluster, &restored).await;
+    let node = &cluster.nodes[0];
+
+    assert_eq!(migration::recorded(node).await, migration::behind(&stored.seen));
+
+    let mut settings = migration::migrated(&stored.seen);
+    settings.retain(|request, _| request == "GET /v1/settings");
+    golden::assert_shows(node, &settings, stored.at).await;
+
+    let mut runs = stored.seen["GET /v1/runs?limit=500"].body["items"].as_array().unwrap().clone();
+    runs.retain(|run| {
+        run["finished_at"].as_u64().is_some_and(|end| end < stored.at) && run["name"] != "kept"
+    });
+    golden::assert_shows(node, &output_of(&runs, &stored), stored.at).await;
+}
+
+async fn start_restored(cluster: &mut Cluster, restored: &Value) {
+    assert_eq!(restored["unopened_repositories"], json!([]));
+
+    cluster.start_node(0);
+    cluster.agreed_on(released::CURRENT).await;
+    until_work_is_taken(&cluster.nodes[0]).await;
+}
+
+/// Returns the logs and artifacts that the release has shown of these runs.
+fn output_of(runs: &[Value], stored: &Golden) -> Seen {
+    let is_of_runs = |request: &str| runs.iter().any(|run| request.contains(run["id"].as_str().unwrap()));
+    let is_output = |request: &str| request.ends_with("/log") || request.contains("/artifacts/");
+
+    let mut output = stored.seen.clone();
+    output.retain(|request, answer| answer.code == 200 && is_output(request) && is_of_runs(request));
+    output
+}
+
 async fn until_readiness(node: &Node, status: u16, words: &str) {
     until(format!("/readyz answers {status} with {words:?}"), async || {
         let answer = node.request(Method::GET, "/readyz").send().await.ok()?;
@@ -148,21 +216,14 @@ async fn until_readiness(node: &Node, status: u16, words: &str) {
 
 /// Compares everything that the released build showed with the first node, and the API responses also with
 /// the others.
-async fn shows_the_same(cluster: &Cluster, stored: &Golden) {
-    let api: Vec<_> = stored.seen.keys().filter(|request| request.starts_with("GET ")).cloned().collect();
-    let all: Vec<_> = stored.seen.keys().cloned().collect();
-    let mut found = Vec::new();
-    for (number, node) in cluster.nodes.iter().enumerate() {
-        let mut before = stored.seen.clone();
-        let requests = if number == 0 { &all } else { &api };
-        before.retain(|request, _| requests.contains(request));
-        let now = golden::look(node, requests).await;
-        found.extend(
-            golden::differences(&before, &now, stored.at).iter().map(|what| format!("{}: {what}", node.name)),
-        );
+async fn shows_the_same(cluster: &Cluster, expected: &Seen, at: u64) {
+    golden::assert_shows(&cluster.nodes[0], expected, at).await;
+
+    let mut of_api = expected.clone();
+    of_api.retain(|request, _| request.starts_with("GET "));
+    for node in &cluster.nodes[1..] {
+        golden::assert_shows(node, &of_api, at).await;
     }
-    assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
-    println!("{} answers are unchanged", all.len() + 2 * api.len());
 }
 
 /// Tries the exported settings on their own cluster and on a new one.
@@ -173,14 +234,7 @@ async fn its_settings_apply(cluster: &Cluster) {
     let export = Client::of(&cluster.nodes[0]).found("/v1/settings?secret_names=true").await.unwrap();
     let settings = &export["settings"];
     try_on(cluster, settings).await;
-
-    // A repository may stay behind its cluster, also with the edition that nothing can switch to.
-    let repo =
-        json!({ "clone_url": "https://example.com/behind.git", "edition": settings["cluster"]["edition"] });
-    try_on(cluster, &json!({ "cluster": { "edition": "0.5" }, "repos": { "behind": repo } })).await;
-
-    let newer = settings.to_string().replace(r#""edition":"0.2""#, r#""edition":"0.3""#);
-    try_on(&Cluster::start(1).await, &serde_json::from_str(&newer).unwrap()).await;
+    try_on(&Cluster::start(1).await, settings).await;
 }
 
 /// Kills a node meanwhile, and deletes the index of the one that is asked most.

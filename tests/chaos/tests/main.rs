@@ -28,6 +28,7 @@ mod health;
 mod losses;
 mod lost_webhooks;
 mod members;
+mod migration;
 mod moves;
 mod network;
 mod old_git;

@@ -4,19 +4,18 @@
 
 use std::path::PathBuf;
 
+use chaos::addresses::Network;
 use chaos::cluster::{Cluster, NO_ACTIONS, Plan};
+use chaos::node::Node;
 use chaos::push::{Webhook, register, run_of};
 use chaos::stored::until_copied;
 use chaos::submits::Submits;
-use chaos::{released, until, visibility};
+use chaos::{migration, released, until, visibility};
 use fixtures::GitServer;
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
-const PREVIOUS_RELEASE: &str = "0.5";
-/// The last release that lacks the newest edition. Its workers may stay behind.
-const OLD_EDITION: &str = "0.4";
-const NEWEST_EDITION: &str = "0.6";
+const PREVIOUS_RELEASE: &str = "0.6";
 const PEERS: usize = 3;
 const WORKER: usize = PEERS;
 
@@ -45,19 +44,6 @@ jobs:
       - { uses: actions/download-artifact@v4, with: { name: note } }
       - run: echo both $(cat cached uploaded)
 ";
-
-fn this_release() -> &'static str {
-    concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"))
-}
-
-async fn until_agreed(cluster: &Cluster, release: &str) {
-    for node in cluster.running() {
-        until(format!("{} shows release {release}", node.name), async || {
-            (node.try_get("/v1/cluster").await?["release"] == release).then_some(())
-        })
-        .await;
-    }
-}
 
 /// Registers a repository whose jobs run on the last node.
 async fn register_workflow(cluster: &Cluster) -> GitServer {
@@ -123,22 +109,57 @@ async fn submits_survive_a_rolling_upgrade_with_one_downgrade() {
 /// Prints numbered lines until it is told to end.
 const BUILD: &str = "n=0; until test -e /tmp/go; do n=$((n + 1)); echo line $n; sleep 0.2; done; echo end";
 
-/// Starts a build on each node, waits until all print output, and returns their runs.
+/// The repositories that have a running build, on the first and the second node.
+const BUILDING_REPOS: [&str; 2] = ["oldest", "old"];
+
+/// Registers a repository, and starts its build on a node.
+async fn dispatch_build(node: &Node, repo: &str, git: &GitServer) -> String {
+    let settings = json!({ "clone_url": git.url(), "webhook_secret": "the secret of a build" });
+    let registered =
+        node.request(Method::PUT, &format!("/v1/repos/{repo}")).json(&settings).send().await.unwrap();
+    assert!(registered.status().is_success());
+    if repo == "old" {
+        migration::switch(node, repo, "0.3");
+    }
+
+    let body = json!({ "workflow": "ci.yml", "git_ref": "main" });
+    let request = node.request(Method::POST, &format!("/v1/repos/{repo}/dispatch")).json(&body);
+    let made: Value = request.send().await.unwrap().json().await.unwrap();
+    run_of(node, made["delivery"].as_str().unwrap()).await
+}
+
+/// Starts an ad hoc build on each node and those of `BUILDING_REPOS`, waits until all print output, and returns their runs.
 async fn begin_builds(cluster: &Cluster) -> Vec<String> {
     let mut runs = Vec::new();
     for node in &cluster.nodes {
         let job = json!({ "script": BUILD, "labels": [node.name], "memory_mib": 64 });
         runs.push(node.submit(&job).await);
     }
+
+    for (repo, node) in BUILDING_REPOS.into_iter().zip(&cluster.nodes) {
+        let size = json!({ "resources": { "cpus": 0.1, "memory": 64 } });
+        let job = json!({ "runs-on": node.name, "x-troupe": size, "steps": [{ "run": BUILD }] });
+        let git =
+            GitServer::start(&json!({ "on": "workflow_dispatch", "jobs": { "build": job } }).to_string())
+                .unwrap();
+        let run = dispatch_build(node, repo, &git).await;
+        until_output(cluster, &run).await;
+        runs.push(run);
+    }
+
     for run in &runs {
-        until(format!("run {run} has output"), async || {
-            let log = format!("/v1/attempts/{run}.0/1/log");
-            let answer = cluster.nodes[0].request(Method::GET, &log).send().await.ok()?;
-            answer.text().await.ok()?.contains("line 1\n").then_some(())
-        })
-        .await;
+        until_output(cluster, run).await;
     }
     runs
+}
+
+async fn until_output(cluster: &Cluster, run: &str) {
+    until(format!("run {run} has output"), async || {
+        let log = format!("/v1/attempts/{run}.0/1/log");
+        let answer = cluster.nodes[0].request(Method::GET, &log).send().await.ok()?;
+        answer.text().await.ok()?.contains("line 1\n").then_some(())
+    })
+    .await;
 }
 
 /// Ends the builds and returns how many attempts there were beyond the first of each job.
@@ -154,6 +175,9 @@ async fn end_builds(cluster: &Cluster, runs: &[String], containers: &[String]) -
         restarted += ended["jobs"][0]["attempts"].as_u64().unwrap() - 1;
         let log = cluster.nodes[0].bytes(&format!("/v1/attempts/{run}.0/1/log")).await;
         let log = String::from_utf8(log).unwrap();
+        // The log of a workflow's job also has lines about its steps.
+        let is_printed = |line: &&str| line.starts_with("line ") || *line == "end\n";
+        let log = String::from_iter(log.split_inclusive('\n').filter(is_printed));
         let lines = log.lines().count();
         let whole: String = (1..lines).map(|number| format!("line {number}\n")).collect();
         assert!(log == whole + "end\n", "a line is missing or duplicated:\n{log}");
@@ -166,9 +190,14 @@ async fn builds_continue_during_a_rolling_upgrade_with_one_downgrade() {
     let released = released::binary(released::PREVIOUS).unwrap();
     // Long enough for a node to restart on a slow machine.
     let more = format!("{NO_ACTIONS}leases = {{ leader_ms = 90000, node_ms = 60000 }}");
-    let plan = Plan { binary: Some(released.clone()), workers: 1, more, ..Plan::docker(PEERS) }.patient();
-    let mut cluster = Cluster::start_with(&plan).await;
+    let plan =
+        Plan { binary: Some(released.clone()), workers: 1, slots: 3, more, ..Plan::docker(PEERS) }.patient();
+    let mut cluster = Cluster::create_stopped(&plan, tempfile::tempdir().unwrap(), Network::unique()).await;
+    migration::configure(&cluster, "0.2");
+    cluster.form().await;
+
     let git = register_workflow(&cluster).await;
+    migration::switch(&cluster.nodes[0], "demo", "0.5");
     let runs = begin_builds(&cluster).await;
     let containers = cluster.docker().running(&cluster.ids());
     assert_eq!(containers.len(), runs.len());
@@ -185,7 +214,9 @@ async fn builds_continue_during_a_rolling_upgrade_with_one_downgrade() {
         }
     }
     let seen = submits.end().await;
-    until_agreed(&cluster, this_release()).await;
+    cluster.agreed_on(released::CURRENT).await;
+    let migrated = ["demo", "old", "oldest", migration::CLUSTER];
+    assert_eq!(migration::recorded(&cluster.nodes[0]).await, migrated);
     workflow_runs(&cluster, &git, "after the worker").await;
     jobs_run_everywhere(&cluster).await;
     let restarted = end_builds(&cluster, &runs, &containers).await;
@@ -207,62 +238,41 @@ fn peer_and_worker() -> Plan {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_that_is_away_delays_the_agreement_and_works_when_it_returns() {
-    let binary = Some(released::binary(released::FOURTH).unwrap());
+    let binary = Some(released::binary(released::PREVIOUS).unwrap());
     let mut cluster = Cluster::start_with(&Plan { binary, ..peer_and_worker() }).await;
     let git = register_workflow(&cluster).await;
     cluster.nodes[1].stop();
     replace(&mut cluster, 0, None).await;
     cluster.start_node(1);
     workflow_runs(&cluster, &git, "returned").await;
-    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], OLD_EDITION);
-    let said = cluster.nodes[0].cli(&["edition", "upgrade"]).expect_success();
-    assert!(said.contains(&format!("the edition is {OLD_EDITION} already")), "{said}");
-    let refused = cluster.nodes[0].cli(&["edition", "upgrade", "--to", NEWEST_EDITION]);
-    assert!(
-        refused.err.contains(&format!("until every node runs release {NEWEST_EDITION}")),
-        "{}",
-        refused.err
-    );
+    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], PREVIOUS_RELEASE);
 
     replace(&mut cluster, 1, None).await;
-    until_agreed(&cluster, this_release()).await;
-    let said = cluster.nodes[0].cli(&["edition", "upgrade"]).expect_success();
-    let switch = format!("demo, from {OLD_EDITION} to {NEWEST_EDITION}");
-    assert!(said.contains(&switch) && !said.contains("scheduled backups"), "{said}");
-    workflow_runs(&cluster, &git, "switched").await;
+    cluster.agreed_on(released::CURRENT).await;
+    workflow_runs(&cluster, &git, "upgraded").await;
+    // Neither the cluster nor its repository was behind.
+    assert_eq!(migration::recorded(&cluster.nodes[0]).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_worker_joins_after_the_agreement_and_gets_the_jobs_of_its_edition() {
+async fn worker_of_the_previous_release_joins_after_the_agreement_and_gets_jobs() {
     let mut cluster = Cluster::start_with(&peer_and_worker()).await;
-    until_agreed(&cluster, this_release()).await;
+    cluster.agreed_on(released::CURRENT).await;
     let git = register_workflow(&cluster).await;
-    // The cluster keeps the newest edition, which the worker cannot read.
-    drop(cluster.nodes[0].cli(&["edition", "upgrade", "demo", "--to", OLD_EDITION]).expect_success());
+
     cluster.destroy(1);
     drop(cluster.nodes[0].cli(&["cluster", "remove", "node-2"]).expect_success());
-    cluster.nodes[1].binary = Some(released::binary(released::FOURTH).unwrap());
+    cluster.nodes[1].binary = Some(released::binary(released::PREVIOUS).unwrap());
     cluster.join_worker(1).await;
-    workflow_runs(&cluster, &git, "behind").await;
 
-    let run = cluster.nodes[0].submit(&json!({ "script": "true", "labels": ["node-2"] })).await;
-    until("the job says that it needs a later release", async || {
-        let shown = cluster.nodes[0].try_get(&format!("/v1/runs/{run}")).await?.to_string();
-        // The defaults of edition 0.6 change nothing on a worker.
-        shown.contains("needs release 0.5").then_some(())
-    })
-    .await;
-    replace(&mut cluster, 1, None).await;
-    assert_eq!(cluster.finished(0, &run).await["outcome"], "succeeded");
+    workflow_runs(&cluster, &git, "behind").await;
+    cluster.runs_job_on("node-2").await;
 }
 
 #[test]
 fn scenarios_of_the_previous_release_keep_their_effects() {
     let candidate = chaos::binary::troupe();
-    let output = chaos::binary::script(
-        "compare-releases/compare.py",
-        &[candidate.to_str().unwrap(), PREVIOUS_RELEASE],
-    );
+    let output = chaos::binary::script("compare-releases/compare.py", &[candidate.to_str().unwrap()]);
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
 }
@@ -272,7 +282,7 @@ async fn upgraded_follower_catches_up_with_a_leader_of_the_previous_release() {
     let binary = released::binary(released::PREVIOUS).unwrap();
     let mut cluster =
         Cluster::start_with(&Plan { binary: Some(binary), ..Plan::fake(PEERS).patient() }).await;
-    until_agreed(&cluster, PREVIOUS_RELEASE).await;
+    cluster.agreed_on(PREVIOUS_RELEASE).await;
     let leader = cluster.leader().await;
     let (upgraded, _) = cluster.others(leader);
     cluster.nodes[upgraded].stop();

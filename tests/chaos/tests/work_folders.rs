@@ -20,7 +20,7 @@ jobs:
     container: {IMAGE}
     x-troupe: {{ artifacts: out }}
     steps:
-      - run: test -L /workspace; echo waits; until [ -e /go ]; do sleep 0.05; done; cp /go out"
+      - run: test ! -e /workspace; echo waits; until [ -e /go ]; do sleep 0.05; done; cp /go out"
     ))
     .unwrap();
     register(&cluster, &git).await;

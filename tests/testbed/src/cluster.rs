@@ -222,6 +222,16 @@ impl Cluster {
         }
     }
 
+    /// Waits until all running nodes show this release.
+    pub async fn agreed_on(&self, release: &str) {
+        for node in self.running() {
+            until(format!("{} shows release {release}", node.name), async || {
+                (node.try_get("/v1/cluster").await?["release"] == release).then_some(())
+            })
+            .await;
+        }
+    }
+
     /// Waits until a running node names a leader that is also running, and returns its index.
     pub async fn leader(&self) -> usize {
         until("a running node leads", async || {

@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,14 +15,6 @@ use tempfile::NamedTempFile;
 #[must_use]
 pub fn allows_network_guard() -> bool {
     std::env::var_os("TROUPE_TEST_ENGINE").is_some()
-}
-
-/// Returns the variable that applies [`allows_network_guard`]. None for a release that would refuse the setting.
-#[must_use]
-pub fn network_guard_variable(binary: &Path) -> Option<(&'static str, String)> {
-    let reference = Command::new(binary).args(["config", "reference"]).output().unwrap();
-    let has_setting = String::from_utf8_lossy(&reference.stdout).contains("\nnetwork_guard = ");
-    has_setting.then(|| ("TROUPE_RUNNER__NETWORK_GUARD", allows_network_guard().to_string()))
 }
 
 /// How to reach a Docker engine. The default is the engine of this machine.

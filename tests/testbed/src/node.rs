@@ -11,7 +11,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
-use crate::containers::network_guard_variable;
+use crate::containers::allows_network_guard;
 use crate::plan::CONFIG_FILE;
 use crate::shim::Shim;
 use crate::{binary, now_nanos};
@@ -89,8 +89,7 @@ impl Node {
         let program = self.binary.clone().unwrap_or_else(binary::troupe);
         let is_fake =
             fs::read_to_string(self.config_file()).is_ok_and(|text| text.contains("executor = 'fake'"));
-        // Not in the file, because tests of upgrades start several releases with the same one.
-        let guard = if is_fake { None } else { network_guard_variable(&program) };
+        let guard = (!is_fake).then(|| ("TROUPE_RUNNER__NETWORK_GUARD", allows_network_guard().to_string()));
         let process = Command::new(program)
             .arg("node")
             .arg("--config")

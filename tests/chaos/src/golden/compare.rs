@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::seen::Seen;
 
 /// Fields that may change: the request, the field, and the reason.
-const MOVES: [(&str, &str, &str); 25] = [
+const MOVES: [(&str, &str, &str); 23] = [
     ("GET /v1/cluster", "leader", "another node may lead after each start"),
     ("GET /v1/cluster", "is_me", "as above"),
     ("GET /v1/cluster", "term", "each election has a new one"),
@@ -21,8 +21,6 @@ const MOVES: [(&str, &str, &str); 25] = [
     ("GET /v1/cluster/members", "behind", "changes with the leader's knowledge of the followers"),
     ("GET /v1/nodes", "version", "the version of the build"),
     ("GET /v1/cluster", "release", "rises once all nodes run this build"),
-    ("GET /v1/edition", "newest", "as above"),
-    ("GET /v1/edition", "behind", "compares with the newest edition"),
     ("GET /v1/nodes", "disk_mib", "the size of this machine's disk"),
     ("GET /v1/nodes", "attributes", "this machine's kernel and architecture"),
     ("GET /v1/nodes", "linked_to", "a worker links to a peer that answers"),

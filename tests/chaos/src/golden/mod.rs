@@ -5,6 +5,7 @@
 //! `scripts/dev/golden.sh COMMIT` creates the data once. tests/golden.rs opens it.
 
 mod archive;
+mod backup;
 mod compare;
 mod fill;
 mod project;
@@ -16,12 +17,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::addresses::Network;
 use crate::cluster::{Cluster, NO_ACTIONS, Plan};
+use crate::node::Node;
 use crate::{now_millis, until};
 
+pub use backup::{restore, restore_snapshot};
 pub use compare::differences;
 pub use fill::fill;
 pub use project::{Project, SCHEDULE_AFTER, TOKEN};
 pub use seen::{Seen, look, requests};
+
+/// A backup with all files, taken just before the nodes stopped. Archives of releases before 0.6 have none.
+pub const BACKUP: &str = "troupe.backup";
 
 /// What is stored about a cluster besides its nodes' directories.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -98,7 +104,7 @@ fn set_clocks(cluster: &Cluster, at: u64) {
 }
 
 /// Waits until each node has registered anew, which shows in its slots.
-async fn until_registered(cluster: &Cluster) {
+pub async fn until_registered(cluster: &Cluster) {
     until("no node has slots", async || {
         let nodes = cluster.nodes[0].try_get("/v1/nodes").await?;
         nodes["items"].as_array()?.iter().all(|node| node["slots"] == 0).then_some(())
@@ -107,7 +113,7 @@ async fn until_registered(cluster: &Cluster) {
 }
 
 /// Waits until all nodes know that the attempts that ran when the nodes stopped are over.
-async fn at_rest(cluster: &Cluster) {
+pub async fn at_rest(cluster: &Cluster) {
     for node in &cluster.nodes {
         until(format!("{} shows no active jobs", node.name), async || {
             for state in ["placed", "running", "deciding"] {
@@ -120,6 +126,15 @@ async fn at_rest(cluster: &Cluster) {
         })
         .await;
     }
+}
+
+/// Checks that the node gives these answers of a cluster that was stopped `at` this time.
+pub async fn assert_shows(node: &Node, expected: &Seen, at: u64) {
+    let requests = Vec::from_iter(expected.keys().cloned());
+    assert!(!requests.is_empty());
+
+    let found = differences(expected, &look(node, &requests).await, at);
+    assert!(found.is_empty(), "{} differences at {}:\n{}", found.len(), node.name, found.join("\n"));
 }
 
 /// Returns how many runs have left memory. None if the first node does not answer.

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod history;
+mod routines;
 mod rules;
 mod switches;
 mod teams;
@@ -9,13 +10,14 @@ mod teams;
 use std::fs;
 use std::path::PathBuf;
 
+use fixtures::PrivateGit;
 use futures::{StreamExt, stream};
 use reqwest::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::plan;
 use super::project::{Project, TOKEN};
+use super::{BACKUP, plan};
 use crate::addresses::Network;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -28,6 +30,7 @@ const SNAPSHOT_AFTER: usize = 20_000;
 const ENTRIES_OF_A_ROUND: usize = 1500;
 /// An address where nothing listens.
 const NOWHERE: &str = "http://127.1.35.200:9/api/v4";
+const ACTION: &str = "tools/hello";
 const PEERS: usize = 3;
 const WORKER: usize = PEERS;
 const PEER_SETTINGS: [(&str, &str); 4] = [
@@ -51,6 +54,8 @@ pub struct Filled {
 struct Fill {
     cluster: Cluster,
     project: Project,
+    /// The repository of an action, on the server that the peers take actions from.
+    action: PrivateGit,
     deliveries: Vec<String>,
 }
 
@@ -59,7 +64,10 @@ struct Fill {
 pub async fn fill() -> Filled {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::create_stopped(&plan(1), dir, Network::KEPT).await;
+    let action = PrivateGit::named(ACTION, "", "", "").unwrap();
     for node in &mut cluster.nodes[..PEERS] {
+        node.environment
+            .push(("TROUPE_ACTIONS__SOURCE", action.url().replace(&format!("/{ACTION}"), "").into()));
         node.environment.extend(PEER_SETTINGS.map(|(name, value)| (name, value.into())));
         node.start();
     }
@@ -70,7 +78,7 @@ pub async fn fill() -> Filled {
     cluster.join_worker(WORKER).await;
     cluster.settled().await;
     cluster.agreed().await;
-    let mut fill = Fill { cluster, project: Project::new(), deliveries: Vec::new() };
+    let mut fill = Fill { cluster, project: Project::new(), action, deliveries: Vec::new() };
     fill.replace_a_member().await;
     fill.replace_the_worker().await;
     fill.change(Method::POST, "/v1/nodes/node-3/drain", &json!({ "drain": true })).await;
@@ -84,6 +92,7 @@ pub async fn fill() -> Filled {
         fill.switches(round).await;
         fill.history(round).await;
         fill.rules(round).await;
+        fill.routines(round).await;
         fill.what_ends(round).await;
         fill.evidence(round).await;
         fill.what_is_lost().await;
@@ -217,6 +226,7 @@ impl Fill {
             "repos": { "demo": { "weight": 2 } }, "groups": { "others": { "repos": ["private-*"], "open_jobs": 9 } },
             "labels": { "linux": { "jobs_at_once": 500 }, "large": { "cpu_millis": 2000, "image": "large:1" } },
             "pools": { "golden": { "strategy": "spread" }, "rented": { "repos": ["demo"] } },
+            "runs_on": { "mapped": { "labels": ["linux"], "cpu_millis": 100 } },
             "missing_labels": { "skip": ["windows-*"], "fail": ["macos-*"] } });
         put("/v1/queue/policy", policy).await;
         let pool = json!({ "labels": ["elastic"], "max": 2, "attributes": { "arch": "arm64" }, "taints": ["spot"],
@@ -377,6 +387,9 @@ impl Fill {
     /// to its node.
     async fn end(mut self, token: String) -> Filled {
         say("stopping the cluster");
+        let backup = self.cluster.nodes[0].bytes("/v1/cluster/backup?blobs=true").await;
+        fs::write(self.cluster.dir.path().join(BACKUP), backup).unwrap();
+
         let go = self.cluster.dir.path().join("go");
         let script = format!(
             "until test -e {} || test $CI_RUN_ATTEMPT -gt 1; do sleep 0.05; done; echo gone on",

@@ -1,4 +1,4 @@
-//! Stores what is switched for a repository: its edition, polling, its workflows, and the repository itself.
+//! Stores what is switched for a repository: polling, its workflows, and the repository itself.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -13,7 +13,6 @@ impl Fill {
             "poll_seconds": 86_400 });
         put(&format!("/v1/repos/{repo}"), polled).await;
         self.ended(&self.dispatch_in(&repo, "shipped").await, "succeeded").await;
-        self.change(Method::POST, "/v1/edition", &json!({ "to": "0.3", "repos": [repo] })).await;
         let switch = format!("/v1/switches/{repo}");
         put(&switch, json!({ "enabled": false, "workflow": "shipped.yml" })).await;
         put(&switch, json!({ "enabled": false })).await;
