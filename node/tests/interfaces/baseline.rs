@@ -1,4 +1,4 @@
-//! Where the baselines are: `released/COMMIT/`, one folder for each release, as its README says.
+//! Where the baselines are: `released/COMMIT/` for the latest release, and `released/next/`, as the README there says.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,18 +35,11 @@ pub fn keep(name: &str, text: &str) {
     }
 }
 
-/// Results of a release that were wrong. A dispatch without a ref took `main` although the default branch was another.
-const CORRECTED: [&str; 2] = [
-    r#"gone: POST /v1/repos/{repo}/dispatch body.git_ref is "main" unless given"#,
-    r#"gone: troupe dispatch --git-ref is "main" unless given"#,
-];
-
 /// Panics when an interface lacks what a release offered, or demands more of what it offered.
 pub fn hold(name: &str, now: &Facts) {
     keep(name, &now.to_string());
     for (commit, text) in files(name) {
-        let mut broken = Facts::read(&text).broken_by(now);
-        broken.retain(|line| !CORRECTED.contains(&line.as_str()));
+        let broken = Facts::read(&text).broken_by(now);
         let shown = broken.join("\n");
         assert!(broken.is_empty(), "programs that were written for {commit} break ({name}):\n{shown}");
     }

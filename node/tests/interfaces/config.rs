@@ -7,6 +7,9 @@ use node::config::Config;
 
 use super::baseline;
 
+/// Ends the line of a key that was removed, and that old files may still have.
+const NO_EFFECT: &str = " # has no effect";
+
 fn load(text: &str) -> Config {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
@@ -18,15 +21,8 @@ fn load(text: &str) -> Config {
 fn every_key_of_a_release_is_there_and_has_its_default() {
     baseline::keep("reference.toml", &node::config::reference());
     for (commit, text) in baseline::files("reference.toml") {
-        let mut defaults = Config::default();
-        // This default depends on the edition, which is an earlier one in the clusters of those releases.
-        let of_old_cluster =
-            defaults.queue.retention().with_defaults(&cluster_state::ClusterState::default());
-        let then = load(&text);
-        if then.queue.retention_hours != 0 {
-            defaults.queue.retention_hours = of_old_cluster.run_hours;
-        }
-        let (then, now) = [then, defaults].map(|config| toml::to_string(&config).unwrap()).into();
+        let (then, now) =
+            [load(&text), Config::default()].map(|config| toml::to_string(&config).unwrap()).into();
         let changed: Vec<_> = then.lines().zip(now.lines()).filter(|(then, now)| then != now).collect();
         assert_eq!(changed, [], "the defaults of {commit} were others");
     }
@@ -35,14 +31,17 @@ fn every_key_of_a_release_is_there_and_has_its_default() {
 /// Of each line its key and its value as a variable has it.
 fn settings(text: &str) -> impl Iterator<Item = (&str, &str, &str)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.filter_map(|line| line.split_once(" = ").map(|(key, value)| (line, key, value.trim_matches('"'))))
+    lines.filter_map(|line| {
+        let (key, value) = line.trim_end_matches(NO_EFFECT).split_once(" = ")?;
+        Some((line, key, value.trim_matches('"')))
+    })
 }
 
 #[test]
 fn settings_that_were_taken_are_taken_and_mean_something() {
     for (commit, text) in baseline::files("settings.txt") {
         for (line, ..) in settings(&text) {
-            assert_ne!(load(line), Config::default(), "{commit}: {line}");
+            assert_eq!(load(line) == Config::default(), line.ends_with(NO_EFFECT), "{commit}: {line}");
         }
     }
 }
@@ -62,9 +61,12 @@ fn every_key_has_a_setting_that_is_taken() {
 
 #[test]
 fn variables_say_what_a_file_says() {
-    for (commit, text) in baseline::files("settings.txt") {
+    let files = baseline::files("settings.txt");
+    let paragraphs =
+        files.iter().flat_map(|(commit, text)| text.split("\n\n").map(move |lines| (commit, lines)));
+    for (commit, paragraph) in paragraphs {
         let mut first = BTreeMap::new();
-        for (line, key, value) in settings(&text) {
+        for (line, key, value) in settings(paragraph) {
             first.entry(key).or_insert((line, value));
         }
         let file: Vec<_> = first.values().map(|(line, _)| *line).collect();

@@ -8,7 +8,6 @@ mod config;
 mod facts;
 mod live;
 mod metrics;
-mod old_texts;
 mod plan;
 mod shape;
 mod workflows;

@@ -13,8 +13,6 @@ use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::model::Files;
 use workflow::{DecisionInput, ExpansionInput, RunIdsAndEncoding, Spec};
 
-use super::old_texts;
-
 const EVENTS: [EventKind; 6] = [
     EventKind::Push,
     EventKind::PullRequest,
@@ -176,11 +174,9 @@ impl RunIdsAndEncoding for Essence {
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, workflow::EncodeError> {
         let mut text = String::new();
         match spec {
-            Spec::Job(spec) => of_spec(&old_texts::of_job(spec), &mut text),
+            Spec::Job(spec) => of_spec(spec, &mut text),
             Spec::Group(spec) => {
-                let mut outputs = spec.outputs.clone();
-                old_texts::variables(&mut outputs);
-                say(&mut text, "group", "outputs", outputs.as_slice());
+                say(&mut text, "group", "outputs", spec.outputs.as_slice());
                 say(&mut text, "group", "is a call", spec.is_call);
             }
             // Read again when it is decided.

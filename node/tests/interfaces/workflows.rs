@@ -13,16 +13,6 @@ use workflow::model::Files;
 use super::baseline;
 use super::plan::plan;
 
-/// Files whose recorded plans are wrong. They have deferred jobs that use other repositories' actions, which this test cannot
-/// read. The releases left such a step out without a word, and now its job fails.
-const CORRECTED: [&str; 5] = [
-    "workflows/moby+moby/.github/workflows/buildkit.yml",
-    "workflows/moby+moby/.github/workflows/ci.yml",
-    "workflows/moby+moby/.github/workflows/test.yml",
-    "workflows/moby+moby/.github/workflows/vm.yml",
-    "workflows/vitejs+vite/.github/workflows/ci.yml",
-];
-
 /// Panics when a file that is `here` and that a release has has other lines now. Each line begins with its file's name.
 fn hold(name: &str, now: &str, here: impl Fn(&str) -> bool) {
     baseline::keep(name, now);
@@ -82,13 +72,11 @@ fn workflows_of_others_that_were_accepted_are_the_same_jobs() {
         if let Some(Ok(plan)) = of_others(&name, &path)
             && !fails(&plan)
         {
-            let lacks_action = plan.contains("it was not stored with the job");
-            assert!(lacks_action || !CORRECTED.contains(&name.as_str()), "{name}:\n{plan}");
             now += &format!("{name} {}\n", hex::encode(&Sha256::digest(plan)[..8]));
         }
     }
     // A machine may have some of them alone.
-    hold("corpora.txt", &now, |name| corpora.join(name).exists() && !CORRECTED.contains(&name));
+    hold("corpora.txt", &now, |name| corpora.join(name).exists());
 }
 
 /// The plan of a file of the corpora, if it is a workflow.
