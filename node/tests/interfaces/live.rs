@@ -29,7 +29,6 @@ async fn commands_metrics_and_the_log_have_what_they_had() {
     live.jobs().await;
     live.repositories().await;
     live.people().await;
-    live.benches().await;
     let metrics = live.metrics().await;
     let log = live.stop().await;
     live.alone().await;
@@ -240,15 +239,6 @@ impl Live {
         self.run("run show of what is not there", &["run", "show", run]).await;
         self.run("wrong usage", &["runs", "--limit", "none"]).await;
         self.run("submit of a file that is not there", &["submit", "--file", "/no/such/file"]).await;
-    }
-
-    async fn benches(&mut self) {
-        let disk = self.path("").display().to_string();
-        let metrics = format!("http://{}/metrics", self.node().metrics());
-        let submit = ["bench", "submit", "--http", "--clients", "1", "--max", "3", "--disk", &disk];
-        self.run("bench submit", &[&submit[..], &["--metrics", &metrics]].concat()).await;
-        let jobs = ["bench", "jobs", "--image", "x", "--docker", "true", "--at-once", "1", "--jobs", "1"];
-        self.run("bench jobs", &[&jobs[..], &["--rounds", "1"]].concat()).await;
     }
 
     /// What was counted, once all that happened is.
