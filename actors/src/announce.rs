@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::Retention;
 use common::tasks::{Task, TaskBoard};
 use domain::settings::Values;
 use domain::{NodeId, Reply};
@@ -26,11 +27,11 @@ pub async fn keep_announced(
 ) {
     let mut ticker = ticker(CHECK_INTERVAL);
     let mut key_changes = vault.changes();
+    let settings = Arc::new(Retention::fill_in(Values::clone(&own_settings)));
 
     loop {
         let state = replica.state();
         let keys = vault.key_ids();
-        let settings = Arc::new(state.with_default_retention(Values::clone(&own_settings)));
         let can_propose = |command: &Command| {
             state.nodes.contains(&node) && state_machine::check_release(&state, command).is_ok()
         };
@@ -42,7 +43,7 @@ pub async fn keep_announced(
             }
         }
         if state.announced_settings.get(&node) != Some(&settings) {
-            let command = Command::from(AnnounceSettings { node, values: settings });
+            let command = Command::from(AnnounceSettings { node, values: Arc::clone(&settings) });
             if can_propose(&command) {
                 announce(replica, tasks, "settings", command).await;
             }

@@ -397,11 +397,8 @@ async fn workflows_with_the_same_name_share_a_status_with_the_worst_result() {
     world.copy.until("all is sent", |s| is_over(s) && s.outbox.is_empty()).await;
     let told = told(&forge, |_, _| true).await;
     assert!(!told.iter().any(|one| one.context == "troupe / ci" && one.state == "success"), "{told:?}");
-    // The repository has an edition before 0.4, so each file has a status too.
-    for (name, state) in [("ci", "failure"), ("a.yml", "failure"), ("b.yml", "success")] {
-        let last = told.iter().rfind(|one| one.context == format!("troupe / {name}"));
-        assert_eq!(last.unwrap().state, state, "{name}");
-    }
+    assert!(told.iter().all(|one| one.context == "troupe / ci"), "{told:?}");
+    assert_eq!(told.last().unwrap().state, "failure");
     world.stop().await;
 }
 

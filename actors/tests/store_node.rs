@@ -50,7 +50,6 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
         cluster_addr: addr.clone(),
         seeds: vec![addr.clone()],
         bootstrap_expect: 1,
-        edition: None,
         tasks: Default::default(),
         transport: Arc::new(dialer.clone()),
         incoming: Box::new(port.incoming(Protocol::Raft).unwrap()),

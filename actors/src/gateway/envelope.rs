@@ -40,18 +40,18 @@ pub enum Request {
         /// The secret that the receiver must include in its own requests to the sender.
         ticket: u128,
     },
-    /// Asks the leader which nodes currently get no jobs. Release 0.1 refuses this request as malformed.
+    /// Asks the leader which nodes currently get no jobs.
     Absences,
-    /// Asks a node for its health report. Releases before 0.3 refuse this request as malformed.
+    /// Asks a node for its health report.
     Checkup,
-    /// Passes input to a shell on the node. Idempotent. Sent only once all nodes have release 0.3.
+    /// Passes input to a shell on the node. Idempotent.
     WriteToShell { id: ShellId, input: ShellInput },
     /// Passes the heartbeats of the sender's workers on to the leader.
     WorkerHeartbeats(Vec<(NodeId, WorkerHeartbeat)>),
     /// Like `WriteToShell`, for a worker that is linked to the receiver.
     WriteToWorkerShell { worker: NodeId, id: ShellId, input: ShellInput },
     /// Pings the processes that are linked to the receiver as this worker, other than the one with the boot
-    /// id `except`. Sent only once all nodes have release 0.4.
+    /// id `except`.
     PingWorker { worker: NodeId, except: BootId },
 }
 

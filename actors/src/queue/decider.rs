@@ -172,6 +172,5 @@ fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, Unreadab
         before: needs::ancestor_results(state, id),
         cancelled: run.cancel_requested,
         needs: Needs::from_state(state, id),
-        release: state.release,
     })
 }

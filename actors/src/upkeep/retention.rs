@@ -67,7 +67,7 @@ async fn delete_regularly(leader: &LeaderContext) -> Infallible {
     }
 }
 
-/// Returns the deletions that have something to delete, and that every node's release understands.
+/// Returns the deletions that have something to delete.
 fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestamp) -> Vec<Deletion> {
     let runs = state.expired_runs(retention, now);
     let artifacts = state.expired_artifacts(now);
@@ -100,9 +100,7 @@ fn due_deletions(state: &ClusterState, retention: AgreedRetention, now: Timestam
             command: history.into(),
         },
     ];
-    deletions.retain(|deletion| {
-        deletion.count > 0 && state_machine::check_release(state, &deletion.command).is_ok()
-    });
+    deletions.retain(|deletion| deletion.count > 0);
     deletions
 }
 

@@ -155,7 +155,7 @@ async fn send(
     }
 
     let details = run_details::read(&leader.replica.state(), &leader.storage, id.run, &message).await;
-    let sent = settings.send(&id, &message, details.as_ref(), &target, &mut reached).await;
+    let sent = settings.send(&id, &message, &details, &target, &mut reached).await;
 
     // The error may quote addresses and a receiver's answer, which only administrators may read.
     let health_result = sent.as_ref().map_err(|_| "it was not delivered; the leader's log says why");

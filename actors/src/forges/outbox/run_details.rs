@@ -7,29 +7,22 @@
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, JobId, JobSpec, NewDefault, Notification, Outcome, RunId};
+use domain::{AttemptId, JobId, JobSpec, Notification, Outcome, RunId};
 use notify::RunDetails;
 use replication::ClusterStorage;
 
 /// The node with the log may be down, and later messages wait behind this one.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns None for a repository that keeps the defaults of an older release (its *edition*). The receivers
-/// of its notifications may not be meant to see lines of its logs.
 pub(super) async fn read(
     state: &ClusterState,
     storage: &ClusterStorage,
     run: RunId,
     message: &Notification,
-) -> Option<RunDetails> {
-    let (repo, _) = state.find_repo(&message.repo)?;
-    if !state.repo_has(repo, NewDefault::DetailedMessages) {
-        return None;
-    }
-
+) -> RunDetails {
     let pull_request = state.runs.get(&run).and_then(|run| state.root_run(run).event.pull_request()).cloned();
     let cause = failure_cause(state, storage, run, message).await;
-    Some(RunDetails { pull_request, cause })
+    RunDetails { pull_request, cause }
 }
 
 /// Says why the run's first failed job has failed: with a line of its log, or else with its attempt's reason.

@@ -11,11 +11,11 @@ use sha2::{Digest, Sha256};
 
 use crate::budget::Budget;
 use crate::diagnostic::{Diagnostic, Position};
-use crate::dialect::{Dialect, TokenAliases};
+use crate::dialect::Dialect;
 use crate::empty_properties;
 use crate::lock::{self, Lock};
 use crate::model::{ActionFile, Files, PinResult, Workflow, parse_action};
-use crate::read::read_for_run;
+use crate::read::read_all;
 use crate::remote::{Remote, local_directory};
 use crate::template::Template;
 
@@ -37,7 +37,6 @@ pub(crate) struct FileCache<'a> {
     files: &'a dyn Files,
     /// See [`crate::contexts::own_source`].
     own_source: Option<ActionSource>,
-    token_aliases: TokenAliases,
     /// The warnings about missing properties in each parsed file.
     property_warnings: RefCell<HashMap<String, Vec<Diagnostic>>>,
     cached: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
@@ -127,7 +126,6 @@ impl<'a> FileCache<'a> {
         Self {
             files,
             own_source: None,
-            token_aliases: TokenAliases::On,
             property_warnings: RefCell::default(),
             cached: RefCell::default(),
             bytes: Cell::default(),
@@ -137,10 +135,6 @@ impl<'a> FileCache<'a> {
             locks: RefCell::default(),
             pins: RefCell::default(),
         }
-    }
-
-    pub(crate) fn with_token_aliases(self, token_aliases: TokenAliases) -> Self {
-        Self { token_aliases, ..self }
     }
 
     pub(crate) fn with_own_source(self, own_source: Option<ActionSource>) -> Self {
@@ -182,7 +176,7 @@ impl<'a> FileCache<'a> {
             if self.parsed.borrow().check().is_err() {
                 return (None, vec![Position::START.unsupported(TooManyFiles.to_string())]);
             }
-            let (read, complaints) = read_for_run(&bytes, Dialect::from_path(uses), self.token_aliases);
+            let (read, complaints) = read_all(&bytes, Dialect::from_path(uses));
             read.iter().for_each(|(_, template)| self.record_parsed(uses, template));
             (read.map(|(workflow, _)| workflow), complaints.into_errors())
         };
@@ -261,10 +255,6 @@ pub(crate) struct FileTracker<'a> {
 impl<'a> FileTracker<'a> {
     pub(crate) fn new(cache: &'a FileCache<'a>) -> Self {
         Self { cache, names: RefCell::default(), pins: RefCell::default() }
-    }
-
-    pub(crate) fn token_aliases(&self) -> TokenAliases {
-        self.cache.token_aliases
     }
 
     /// Returns an empty tracker that shares this tracker's cache.

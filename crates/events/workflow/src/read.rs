@@ -2,7 +2,7 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::diagnostic_list::Diagnostics;
-use crate::dialect::{Dialect, TokenAliases};
+use crate::dialect::Dialect;
 use crate::model::{self, Workflow};
 use crate::template::Template;
 use crate::{empty_properties, schema, yaml};
@@ -28,15 +28,6 @@ impl Dialect {
 
 /// Works like [`read`], but also returns the template, and a diagnostics list that the caller can add to.
 pub(crate) fn read_all(bytes: &[u8], dialect: Dialect) -> (Option<(Workflow, Template)>, Diagnostics) {
-    read_for_run(bytes, dialect, TokenAliases::On)
-}
-
-/// Works like [`read_all`], with the choice of a run's edition.
-pub(crate) fn read_for_run(
-    bytes: &[u8],
-    dialect: Dialect,
-    aliases: TokenAliases,
-) -> (Option<(Workflow, Template)>, Diagnostics) {
     let mut diags = Diagnostics::default();
     let mut node = match yaml::parse(bytes) {
         Ok(node) => node,
@@ -45,7 +36,7 @@ pub(crate) fn read_for_run(
             return (None, diags);
         }
     };
-    dialect.translate(&mut node, aliases, &mut diags);
+    dialect.translate(&mut node, &mut diags);
     let template = schema::read(&node, &schema::WORKFLOW, &mut diags);
     for warning in empty_properties::never_set(&template) {
         diags.warn(warning.at(), warning.message);

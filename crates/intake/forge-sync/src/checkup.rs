@@ -191,11 +191,13 @@ impl Server {
         let wanted = Permissions::from([("contents".to_owned(), "read".to_owned())]);
         match self.connector.job_token(id, "check", &wanted).await {
             Ok(created) => {
-                self.connector.revoke_job_token(Some(id), created.token);
+                self.connector.revoke_job_token(id, created.token);
                 let is_on_gitlab = self.forge() == Some(forge::Forge::GitLab);
                 passed(if is_on_gitlab { GITLAB_TOKEN_NOTE } else { "" })
             }
-            Err(NoToken::NoSource) => warning("its edition gives jobs none; see `troupe edition`"),
+            Err(NoToken::NoSource) => {
+                warning("github.token is empty: no App or connection serves the repository")
+            }
             Err(NoToken::NotAllowed { why }) => warning(format!("github.token is empty: {why}")),
             Err(NoToken::Later { why, .. } | NoToken::Refused { why }) => Ok((CheckOutcome::Failed, why)),
         }

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use cluster_state::{ClusterState, RefComparison, RefMove};
-use domain::{Capability, DEPENDABOT, Event, EventKind, RECOVERED_PUSH, RepoId};
+use domain::{DEPENDABOT, Event, EventKind, RECOVERED_PUSH, RepoId};
 use forge::{Deliveries, Person};
 use serde_json::json;
 use state_machine::MoveRefs;
 
 use crate::deliveries::Admission;
-use crate::{Connector, Error, seen_refs};
+use crate::{Connector, Error};
 
 /// Bounds a repository's part of the replicated state.
 const MAX_REFS: usize = 20_000;
@@ -72,7 +72,7 @@ pub(crate) fn has_many_tags(state: &ClusterState, repo: RepoId, moves: &[RefMove
 pub(crate) enum Handled {
     /// Its webhook was missing.
     Missed,
-    /// A job has caused it. Such a pull request has no delivery, even if its webhook has arrived.
+    /// A job has caused it.
     ByJob,
     AwaitsPusher,
 }
@@ -90,10 +90,7 @@ impl Connector {
             return Err(Error::TooManyRefs(MAX_REFS));
         }
         let state = self.state();
-        let RefComparison { mut known, mut missed } = match state.release.has(Capability::RefHistory) {
-            true => state.compare_refs(repo, listed),
-            false => seen_refs::compare(&state, repo, listed),
-        };
+        let RefComparison { mut known, mut missed } = state.compare_refs(repo, listed);
         let has_caught_up = missed.is_empty() && state.has_seen_all_refs(repo);
         // A webhook that has arrived meanwhile may be newer than the list.
         for moves in [&mut known, &mut missed] {

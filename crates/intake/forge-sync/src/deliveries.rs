@@ -8,8 +8,8 @@ use clock::now;
 use cluster_state::ClusterState;
 use cluster_state::options::APPROVE_FORKS;
 use domain::{
-    Capability, DeliveryId, Event, EventKind, MoveFacts, MoveNews, MoveSource, NewDefault, ONLY_TRIGGERS,
-    RefClass, RepoId, RunId, Timestamp,
+    DeliveryId, Event, EventKind, MoveFacts, MoveNews, MoveSource, ONLY_TRIGGERS, RefClass, RepoId, RunId,
+    Timestamp,
 };
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
@@ -23,7 +23,7 @@ const CAUSED_BY_JOB: &str = "a job's token has caused it, so it starts no run";
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The actions of a pull request that a comparison of refs stands in for.
-pub(crate) const NEW_COMMIT_ACTIONS: [&str; 3] = ["opened", "reopened", "synchronize"];
+const NEW_COMMIT_ACTIONS: [&str; 3] = ["opened", "reopened", "synchronize"];
 
 /// What follows from one webhook.
 #[derive(Debug)]
@@ -53,15 +53,11 @@ impl Connector {
     /// every comment.
     pub async fn admit(&self, repo: RepoId, mut reported: Deliveries) -> Result<Admission, Error> {
         self.end_waiting_runs_if_closed(repo, &reported).await?;
-        if self.state().release.has(Capability::RefHistory) {
-            self.end_refs(repo, &reported).await?;
-            describe_moves(&self.state(), repo, &mut reported);
-        }
+        self.end_refs(repo, &reported).await?;
+        describe_moves(&self.state(), repo, &mut reported);
+
         let is_by_job = self.is_job_sender(repo, &reported.sender).await?;
-        if is_by_job
-            && brings_commit_to_pull_request(&reported)
-            && self.state().release.has(Capability::HeldSenders)
-        {
+        if is_by_job && brings_commit_to_pull_request(&reported) {
             // As on GitHub, these runs wait for a person, so that the pull request can get its required statuses.
             reported.implied.retain(|one| one.event.kind == EventKind::PullRequestTarget);
             for one in reported.all.iter_mut().chain(&mut reported.implied) {
@@ -73,10 +69,7 @@ impl Connector {
             reported.implied.clear();
             reported.no_runs.push(CAUSED_BY_JOB.to_owned());
         }
-        if reported.all.iter().any(|one| is_late_pull_request(&self.state(), repo, one)) {
-            let reason = Some("its commit was found in the forge before this webhook came".to_owned());
-            return Ok(Admission { deliveries: Vec::new(), reason, is_by_job });
-        }
+
         let is_from_member = self.is_from_member(repo, &reported).await;
         name_head_in_target_event(&self.state(), repo, &mut reported);
         let is_ignored = |one: &Delivery| ignore_reason(&self.state(), repo, one).is_some();
@@ -158,10 +151,7 @@ impl Connector {
     /// does not say so in time, the run waits for an approval like any other.
     async fn is_from_member(&self, id: RepoId, reported: &Deliveries) -> bool {
         let state = self.state();
-        let repo = state
-            .repos
-            .get(&id)
-            .filter(|repo| APPROVE_FORKS.get(repo) && repo.edition().has(NewDefault::ForgeStateCounts));
+        let repo = state.repos.get(&id).filter(|repo| APPROVE_FORKS.get(repo));
         let Some(((owner, repo), link)) = reported
             .fork_owner
             .as_deref()
@@ -213,8 +203,7 @@ fn waiting_runs_of(state: &ClusterState, repo: RepoId, closing: &Event) -> Vec<R
 
 /// Lets a commit's verdict wait for a `pull_request_target`, which has that commit only in its payload.
 fn name_head_in_target_event(state: &ClusterState, repo: RepoId, reported: &mut Deliveries) {
-    let is_needed = state.release.has(Capability::Verdicts)
-        && state.repos.get(&repo).is_some_and(|repo| repo.access.status.is_some());
+    let is_needed = state.repos.get(&repo).is_some_and(|repo| repo.access.status.is_some());
     let request = reported.all.iter().find(|one| {
         one.event.kind == EventKind::PullRequest
             && one.event.commit.len() != domain::ABBREVIATED_COMMIT_DIGITS
@@ -311,15 +300,6 @@ fn is_repeated_pull_request(state: &ClusterState, repo: RepoId, delivery: &Deliv
         }
         MoveNews::Move | MoveNews::Return => false,
     }
-}
-
-/// Before refs have histories, the state machine does not know a pull request's action.
-fn is_late_pull_request(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> bool {
-    let Event { kind, git_ref, commit, .. } = &delivery.event;
-    *kind == EventKind::PullRequest
-        && NEW_COMMIT_ACTIONS.contains(&delivery.action.as_str())
-        && state.was_found(repo, git_ref, commit)
-        && state.seen_refs.get(&(repo, git_ref.as_str().into())).is_some_and(|seen| **seen == **commit)
 }
 
 /// Returns why an event cannot start a run, or `None` if it might start one.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, ConnectionKind, NewDefault, Repo, RepoId};
+use domain::{AttemptId, ConnectionKind, Repo, RepoId};
 use forge::Person;
 use forge::github::Permissions;
 use forge_api::Error::{RateLimited, Unavailable};
@@ -49,8 +49,7 @@ fn app_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
 
 /// Returns the connection that gives the repository's jobs tokens without an App.
 fn token_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
-    let name =
-        &state.repo_status(repo).link.filter(|_| state.repo_has(repo, NewDefault::ForgeTokens))?.connection;
+    let name = &state.repo_status(repo).link?.connection;
     (state.connections.get(name)?.settings.kind != ConnectionKind::GitHub).then(|| Arc::clone(name))
 }
 
@@ -136,27 +135,20 @@ impl Connector {
         Ok(apps)
     }
 
-    /// Revokes a token in the background. If that fails, it expires, or the next job removes it. Before release 0.4 a
-    /// worker names no repository, and its token goes to a server only if there is no choice.
-    pub fn revoke_job_token(&self, repo: Option<RepoId>, token: String) {
+    /// Revokes a token in the background. If that fails, it expires, or the next job removes it.
+    pub fn revoke_job_token(&self, repo: RepoId, token: String) {
         let connector = self.clone();
         self.0.tasks.spawn(async move {
             let revoke = async {
-                if let Some((repo, name)) =
-                    repo.and_then(|repo| Some((repo, token_connection(&connector.state(), repo)?)))
-                {
+                if let Some(name) = token_connection(&connector.state(), repo) {
                     let server = connector.server(&name).await?;
                     return Ok(server
                         .api(&server.secrets.token)?
                         .revoke_job_token(&server.job_account(repo)?, &token)
                         .await?);
                 }
-                let apps = match repo {
-                    Some(repo) => connector.job_apps(repo).await?,
-                    None => connector.apps_of_only_server().await?,
-                };
                 // The token itself is the credential, so any App of its server will do.
-                if let Some(app) = apps.first() {
+                if let Some(app) = connector.job_apps(repo).await?.first() {
                     app.revoke_token(&token).await?;
                 }
                 Ok::<_, Error>(())
@@ -165,17 +157,6 @@ impl Connector {
                 tracing::info!(%error, "cannot revoke the token of a job");
             }
         });
-    }
-
-    async fn apps_of_only_server(&self) -> Result<Vec<App>, Error> {
-        let mut apps = Vec::from_iter(self.0.configured_app.clone());
-        for (name, _) in
-            self.state().connections.iter().filter(|(_, one)| one.settings.kind == ConnectionKind::GitHub)
-        {
-            apps.push(self.server(name).await?.app()?);
-        }
-        let is_one_server = apps.iter().all(|app| app.api_url() == apps[0].api_url());
-        Ok(if is_one_server { apps } else { Vec::new() })
     }
 
     fn configured_app_for(&self, repo: RepoId) -> Option<&App> {
@@ -199,8 +180,7 @@ impl Connector {
         Ok(login)
     }
 
-    /// Returns whether the forge names this sender for what a token of the repository's jobs has done. Always
-    /// false in editions in which such events start runs.
+    /// Returns whether the forge names this sender for what a token of the repository's jobs has done.
     pub(crate) async fn is_job_sender(&self, repo: RepoId, sender: &Person) -> Result<bool, Error> {
         // GitLab chooses the login of a token's account itself.
         let name = if sender.login.starts_with("project_") { &sender.name } else { &sender.login };
@@ -210,7 +190,7 @@ impl Connector {
             return Ok(self.server(&connection).await?.job_account(repo)?.name == *name);
         }
         let sender = sender.login.as_str();
-        if !sender.ends_with("[bot]") || !self.state().repo_has(repo, NewDefault::QuietJobTokens) {
+        if !sender.ends_with("[bot]") {
             return Ok(false);
         }
         for app in self.job_apps(repo).await? {

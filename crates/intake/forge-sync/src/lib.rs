@@ -17,7 +17,6 @@ mod people;
 mod polling;
 mod repos;
 mod reruns;
-mod seen_refs;
 mod server;
 mod watcher;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clock::now;
 use cluster_state::options::COMBINED_STATUS;
 use cluster_state::{ClusterState, RefMove};
-use domain::{Capability, EventKind, LogIndex, NewDefault, ONLY_TRIGGERS, RefClass, RepoId, Timestamp};
+use domain::{EventKind, LogIndex, RefClass, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
 use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
@@ -17,7 +17,6 @@ use tokio::time::Instant;
 
 use crate::comparison::{Handled, Refs, found_id, found_push, has_many_tags, pusher_of};
 use crate::deliveries::hold_tags;
-use crate::seen_refs::announcements;
 use crate::{Error, Server};
 
 const MAX_PROTECTED_BRANCHES: usize = 1000;
@@ -184,7 +183,7 @@ impl Server {
         let state = self.connector.state();
         let has_changed =
             state.repos.get(&id).is_some_and(|known| *known.trust.forge_protected_branches != names);
-        if has_changed && state.repo_has(id, NewDefault::ForgeStateCounts) {
+        if has_changed {
             self.connector.commit(SetProtectedBranches { repo: id, names }).await?;
         }
         let of_requests = match &pull_requests {
@@ -193,9 +192,7 @@ impl Server {
             None => {
                 let heads =
                     state.ref_histories_of(id).filter_map(|(name, history)| Some((name, history.head()?)));
-                let seen = heads
-                    .chain(state.seen_refs_of(id))
-                    .filter(|(name, _)| RefClass::from_name(name) == RefClass::PullRequest);
+                let seen = heads.filter(|(name, _)| RefClass::from_name(name) == RefClass::PullRequest);
                 seen.map(|(name, commit)| (name.to_string(), commit.to_string())).collect()
             }
         };
@@ -226,15 +223,12 @@ impl Finder<'_> {
     ) -> Result<Handled, Error> {
         let connector = &self.server.connector;
         let commit = change.to.as_deref().unwrap_or_default();
-        let event = match request {
+        let mut event = match request {
             Some(request) => self.pull_request_event(&change, request).await?,
             None => match self.api.pusher(&self.repo.full_name, &change.git_ref, commit).await? {
                 None if since.elapsed() < PUSHER_PATIENCE => return Ok(Handled::AwaitsPusher),
-                pusher => Some(found_push(&change, pusher)),
+                pusher => found_push(&change, pusher),
             },
-        };
-        let Some(mut event) = event else {
-            return connector.record_moves(self.id, &[change]).await.map(|()| Handled::ByJob);
         };
         // The list of pull requests can be ahead of the branches, whose push names the pusher.
         let has_own_branch = request.is_some_and(|one| one.description["head"]["repo"]["id"] == self.repo.id);
@@ -247,28 +241,24 @@ impl Finder<'_> {
         connector.build_move(self.id, change, event).await
     }
 
-    /// Builds the webhook that GitHub would have sent. Before release 0.6, returns None if a job's push has
-    /// moved the pull request.
+    /// Builds the webhook that GitHub would have sent.
     async fn pull_request_event(
         &self,
         change: &RefMove,
         request: &OpenPullRequest,
-    ) -> Result<Option<Deliveries>, Error> {
+    ) -> Result<Deliveries, Error> {
         let state = self.server.connector.state();
         let description = &request.description;
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
         let is_own = description["head"]["repo"]["id"] == self.repo.id;
         let branch = format!("refs/heads/{}", text(&description["head"]["ref"]));
-        let push = find_branch_push(&state, self.id, &branch, &request.commit).filter(|_| is_own);
+        let push = state.push_of(self.id, &branch, &request.commit).filter(|_| is_own);
         let is_by_job = change.from.is_some() && push.as_ref().is_some_and(|push| push.is_by_job);
         let sender = match (&change.from, push) {
             (None, _) => {
                 Person::new(&text(&description["user"]["login"]), &text(&description["user"]["name"]))
             }
-            (Some(_), Some(push)) if push.is_by_job && !state.release.has(Capability::HeldSenders) => {
-                return Ok(None);
-            }
-            (Some(_), Some(push)) => push.pusher,
+            (Some(_), Some(push)) => Person::new(&push.pusher, ""),
             (Some(_), None) => match description["head"]["repo"]["full_name"].as_str() {
                 Some(source) => pusher_of(&branch, self.api.pusher(source, &branch, &request.commit).await?),
                 // Anybody with access to the fork may have pushed.
@@ -286,7 +276,7 @@ impl Finder<'_> {
         for one in reported.all.iter_mut().chain(&mut reported.implied) {
             *one.event.is_by_job = is_by_job;
         }
-        Ok(Some(reported))
+        Ok(reported)
     }
 
     /// `activity` has the fields of the payload that say what has happened.
@@ -333,26 +323,6 @@ impl Finder<'_> {
     }
 }
 
-/// The push that has brought a commit to a pull request's branch.
-struct BranchPush {
-    pusher: Person,
-    is_by_job: bool,
-}
-
-fn find_branch_push(state: &ClusterState, repo: RepoId, branch: &str, commit: &str) -> Option<BranchPush> {
-    if state.release.has(Capability::RefHistory) {
-        let step = state.push_of(repo, branch, commit)?;
-        return Some(BranchPush { pusher: Person::new(&step.pusher, ""), is_by_job: step.is_by_job });
-    }
-    let push = announcements(state, repo)
-        .into_iter()
-        .rfind(|one| one.event.git_ref == branch && one.event.commit == commit)?;
-    Some(BranchPush {
-        pusher: Person::new(&push.event.sender, ""),
-        is_by_job: *push.only_path == *ONLY_TRIGGERS,
-    })
-}
-
 /// Drops the pushes that add nothing: neither a move nor its pusher.
 fn retain_news(state: &ClusterState, repo: RepoId, pushes: &mut Vec<forge::Delivery>) {
     pushes.retain(|push| state.push_of(repo, &push.event.git_ref, &push.event.commit).is_none());
@@ -360,12 +330,20 @@ fn retain_news(state: &ClusterState, repo: RepoId, pushes: &mut Vec<forge::Deliv
         return;
     }
     // The feed of a busy branch can reach further back than its history.
-    let has_histories = state.release.has(Capability::RefHistory);
-    let complete =
-        announcements(state, repo).into_iter().filter(|one| !has_histories || !one.event.lacks_pusher());
-    let arrived: HashSet<_> =
-        complete.map(|one| (one.event.git_ref.clone(), one.event.commit.clone())).collect();
+    let arrived: HashSet<_> = state
+        .deliveries
+        .iter()
+        .map(|(_, one)| one)
+        .filter(|one| one.repo == repo && is_complete_push(one))
+        .map(|one| (one.event.git_ref.clone(), one.event.commit.clone()))
+        .collect();
     pushes.retain(|push| !arrived.contains(&(push.event.git_ref.clone(), push.event.commit.clone())));
+}
+
+/// Returns whether a delivery has announced both a new commit and its pusher.
+fn is_complete_push(delivery: &domain::Delivery) -> bool {
+    let event = &delivery.event;
+    event.kind == EventKind::Push && delivery.announces_commit() && !event.is_trial() && !event.lacks_pusher()
 }
 
 async fn read_feed(

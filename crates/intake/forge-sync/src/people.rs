@@ -162,9 +162,10 @@ impl Server {
         let name = identity.name.replace(':', "_").into();
         // An identity provider names the address only at a sign-in.
         let known = state.people.get(&person_id(&self.name, &self.settings.url, &identity.subject));
-        let mail = identity.mail.or_else(|| Some(known?.profile.mail.to_string()));
-        // People sign in before the cluster has agreed too, and earlier releases cannot store an address.
-        let mail = mail.filter(|mail| mail.len() <= MAX_NAME_BYTES && state.release.is_supported());
+        // People sign in before the cluster has agreed too, and an earlier release may not store an address.
+        let named = identity.mail.filter(|_| state.release.is_supported());
+        let mail = named.or_else(|| Some(known?.profile.mail.to_string()));
+        let mail = mail.filter(|mail| mail.len() <= MAX_NAME_BYTES);
         Ok((
             Profile { name, groups, roles, mail: mail.unwrap_or_default().into() },
             version.unwrap_or_default(),

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::ForgeFacts;
 use domain::{
-    ContactKind, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right,
-    Shadow,
+    ContactKind, DeliveryId, Event, EventKind, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow,
 };
 use forge_api::ForgeRepo;
 use forge_api::actions::OwnActions;
@@ -129,10 +128,7 @@ impl Server {
     /// its maintainer should know.
     pub async fn take_over(&self, id: RepoId, repo: &ForgeRepo) -> Option<String> {
         let state = self.connector.state();
-        if self.is_app()
-            || state.repo_status(id).shadow.is_some()
-            || !state.repo_has(id, NewDefault::ForgeStateCounts)
-        {
+        if self.is_app() || state.repo_status(id).shadow.is_some() {
             return None;
         }
         let api = self.api(&self.secrets.token).ok()?;

@@ -112,7 +112,7 @@ impl PeerServices for LocalPeer {
     }
 
     fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()> {
-        self.connector.iter().for_each(|connector| connector.revoke_job_token(Some(repo), token.clone()));
+        self.connector.iter().for_each(|connector| connector.revoke_job_token(repo, token.clone()));
         ready(Ok(())).boxed()
     }
 

@@ -136,7 +136,7 @@ impl Settings {
         &self,
         id: &NotificationId,
         notification: &Notification,
-        details: Option<&RunDetails>,
+        details: &RunDetails,
         target: &NotificationTarget,
         reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {

@@ -44,12 +44,10 @@ fn message_id(id: &NotificationId) -> String {
 }
 
 /// Beside a pull request, people would take `REPO#NUMBER` for another one, so the run's number is left out there.
-fn subject(run: &Notification, details: Option<&RunDetails>, verb: &str) -> String {
+fn subject(run: &Notification, details: &RunDetails, verb: &str) -> String {
     let Notification { repo, number, workflow, git_ref, .. } = run;
-    let in_ref = details.and(domain::pull_request_in_ref(git_ref)).map(|number| number.to_string());
-    let known = details
-        .and_then(|details| details.pull_request.as_ref())
-        .map(|pull| format!("{} ({})", pull.number, pull.branch));
+    let in_ref = domain::pull_request_in_ref(git_ref).map(|number| number.to_string());
+    let known = details.pull_request.as_ref().map(|pull| format!("{} ({})", pull.number, pull.branch));
     match known.or(in_ref) {
         Some(pull_request) => format!("{repo}: {workflow} {verb} on pull request #{pull_request}"),
         None => {
@@ -87,7 +85,7 @@ impl Message {
     pub(crate) fn for_run(
         id: &NotificationId,
         run: &Notification,
-        details: Option<&RunDetails>,
+        details: &RunDetails,
         base_url: &str,
     ) -> Self {
         let (kind, verb) = match run.outcome {
@@ -98,7 +96,7 @@ impl Message {
         };
         let Notification { repo, number, workflow, git_ref, commit, .. } = run;
         let url = format!("{base_url}/runs/{}", id.run);
-        let cause = details.and_then(|details| details.cause.as_deref());
+        let cause = details.cause.as_deref();
         let facts = [
             ("Title", run.title.as_str()),
             ("Event", run.event.as_str()),
@@ -148,7 +146,7 @@ impl Message {
             "failed_jobs": jobs,
             "failed_test": *run.failed_test,
             "cause": cause,
-            "pull_request": details.map(|details| &details.pull_request),
+            "pull_request": details.pull_request,
         });
         let tone = match run.outcome {
             _ if !waiting.is_empty() => Tone::Waiting,

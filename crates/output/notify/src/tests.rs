@@ -54,7 +54,7 @@ async fn send(
         failed_test: Some("sums <b>*all*</b>".to_owned()).into(),
     };
     let id = NotificationId { rule: "a.b".into(), index: 3, run: RunId(7), is_early: false.into() };
-    Ok(settings.send(&id, &run, None, target, reached).await.err())
+    Ok(settings.send(&id, &run, &crate::RunDetails::default(), target, reached).await.err())
 }
 
 /// The vector that the libraries of Standard Webhooks test with.

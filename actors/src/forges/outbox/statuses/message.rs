@@ -9,9 +9,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{COMBINED_STATUS, ClusterState, CommitStatus, VerdictGap};
-use domain::{
-    Annotation, Event, EventKind, NewDefault, Repo, RepoId, RunId, Sealed, StatusApi, StatusKey, StatusResult,
-};
+use domain::{Annotation, Event, EventKind, Repo, RepoId, RunId, Sealed, StatusApi, StatusKey, StatusResult};
 use forge::Forge;
 use forge::status::State;
 use job_context::contexts::urls::name_at_forge;
@@ -50,9 +48,6 @@ pub(super) struct Message {
     /// The checks to update. Empty unless the repository was enabled through a GitHub App,
     /// which reports checks instead of statuses.
     pub(super) checks: Vec<Check>,
-    /// A second status, named after the workflow's path. Repositories with the defaults of a release before
-    /// 0.4 get it if two workflows have the same name. See [`ClusterState::path_status`].
-    pub(super) path_status: Option<StatusContent>,
 }
 
 /// What a commit status shows.
@@ -130,7 +125,6 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         message.refs.extend(ref_of_event(&run.event));
     }
 
-    message.path_status = state.path_status(id, job).and_then(|status| status_content(state, repo, status));
     Some(message)
 }
 
@@ -192,8 +186,7 @@ fn add_destination(
 ) -> Option<Message> {
     let (forge, repo, StatusApi { api_url, token, .. }) = destination(state, id)?;
 
-    let has_status_per_ref = forge == Forge::GitLab && state.has_default(repo, NewDefault::StatusesOfRefs);
-    let refs = if has_status_per_ref { built_refs(state, id, commit) } else { BTreeSet::new() };
+    let refs = if forge == Forge::GitLab { built_refs(state, id, commit) } else { BTreeSet::new() };
 
     let mut checks = Vec::new();
     if reports_checks(state, id, forge) {
@@ -220,7 +213,6 @@ fn add_destination(
         content,
         token: token.clone(),
         checks,
-        path_status: None,
     })
 }
 

@@ -47,27 +47,13 @@ pub(super) async fn send_message(
         token,
     };
 
-    let mut response = if let Some(response) = send_checks(client, &status, &message.checks, extras).await {
+    if let Some(response) = send_checks(client, &status, &message.checks, extras).await {
         response
     } else if let Some(response) = send_for_refs(client, &status, message).await {
         response
     } else {
         client.send_status(&status, None).await
-    };
-
-    // The second status, under the workflow's path, follows only if the forge has accepted the first.
-    if let (RetryDecision::Done, Some(path_content)) = (&response.next, &message.path_status) {
-        let path_status = Status {
-            state: path_content.state,
-            context: &path_content.context,
-            description: &path_content.description,
-            target_url: &format!("{base_url}/{}", path_content.page),
-            ..status
-        };
-        response = client.send_status(&path_status, None).await;
     }
-
-    response
 }
 
 /// Sends the comments until one fails. Returns the last response, or None if there are no comments.

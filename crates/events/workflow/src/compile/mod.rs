@@ -82,8 +82,7 @@ pub(crate) fn lint_with_warnings(
     origin: Origin<'_>,
     files: &FileTracker<'_>,
 ) -> (Result<Workflow, Vec<Diagnostic>>, Vec<Diagnostic>) {
-    let (read, complaints) =
-        crate::read::read_for_run(bytes, Dialect::from_path(origin.path), files.token_aliases());
+    let (read, complaints) = crate::read::read_all(bytes, Dialect::from_path(origin.path));
     lint_parsed(read.map(|(workflow, _)| workflow), complaints, origin, files)
 }
 

@@ -1,7 +1,7 @@
 //! Rewrites the names in expressions to GitHub's, so that whatever searches a job for its token or its commit knows one
 //! spelling.
 
-use super::{Dialect, TokenAliases};
+use super::Dialect;
 use crate::expression::{TokenKind, lex, property};
 use crate::schema::find_closing_braces;
 use crate::yaml::{Node, Value};
@@ -9,26 +9,26 @@ use crate::yaml::{Node, Value};
 const TOKEN: &str = "github.token";
 const CONTEXT_NAMES: [&str; 3] = ["gitea", "forgejo", "forge"];
 
-pub(super) fn translate(file: &mut Node, dialect: Dialect, aliases: TokenAliases) {
-    translate_node(file, &mut Vec::new(), dialect, aliases);
+pub(super) fn translate(file: &mut Node, dialect: Dialect) {
+    translate_node(file, &mut Vec::new(), dialect);
 }
 
 /// `keys` lead from the file's root to `node`.
-fn translate_node(node: &mut Node, keys: &mut Vec<String>, dialect: Dialect, aliases: TokenAliases) {
+fn translate_node(node: &mut Node, keys: &mut Vec<String>, dialect: Dialect) {
     match &mut node.value {
         Value::Scalar(scalar) if scalar.text.contains("${{") => {
-            scalar.text = translate_text(&scalar.text, dialect, aliases)
+            scalar.text = translate_text(&scalar.text, dialect)
         }
         Value::Scalar(scalar) if is_condition(keys) => {
-            scalar.text = translate_expression(&scalar.text, dialect, aliases)
+            scalar.text = translate_expression(&scalar.text, dialect)
         }
         Value::Scalar(_) => {}
-        Value::List(items) => items.iter_mut().for_each(|item| translate_node(item, keys, dialect, aliases)),
+        Value::List(items) => items.iter_mut().for_each(|item| translate_node(item, keys, dialect)),
         Value::Map(entries) => {
             for (key, value) in entries {
-                key.text = translate_text(&key.text, dialect, aliases);
+                key.text = translate_text(&key.text, dialect);
                 keys.push(key.text.clone());
-                translate_node(value, keys, dialect, aliases);
+                translate_node(value, keys, dialect);
                 keys.pop();
             }
         }
@@ -47,19 +47,19 @@ fn is_condition(keys: &[String]) -> bool {
     )
 }
 
-fn translate_text(mut text: &str, dialect: Dialect, aliases: TokenAliases) -> String {
+fn translate_text(mut text: &str, dialect: Dialect) -> String {
     let mut translated = String::new();
     while let Some((before, inside)) = text.split_once("${{")
         && let Some(end) = find_closing_braces(inside)
     {
-        translated.extend([before, "${{", &translate_expression(&inside[..end], dialect, aliases)]);
+        translated.extend([before, "${{", &translate_expression(&inside[..end], dialect)]);
         text = &inside[end..];
     }
     translated + text
 }
 
 /// Leaves an invalid expression for the schema to report.
-fn translate_expression(text: &str, dialect: Dialect, aliases: TokenAliases) -> String {
+fn translate_expression(text: &str, dialect: Dialect) -> String {
     let tokens = lex(text).unwrap_or_default();
     let mut translated = String::new();
     let mut copied = 0;
@@ -73,7 +73,6 @@ fn translate_expression(text: &str, dialect: Dialect, aliases: TokenAliases) -> 
             copied = token.at + token.text.len();
         } else if let Some((name, end)) = property(&tokens[index + 1..])
             && let Some(default) = default_value(token.text, name, dialect)
-            && (aliases == TokenAliases::On || default != TOKEN)
         {
             translated.extend([&text[copied..token.at], "(", &text[token.at..end], " || ", &default, ")"]);
             copied = end;

@@ -1,6 +1,5 @@
 //! Replaces the keys that only Gitea or Forgejo know. A value of the wrong form stays, for the schema to report.
 
-use super::TokenAliases;
 use crate::diagnostic::Position;
 use crate::diagnostic_list::Diagnostics;
 use crate::yaml::{Key, Node, Scalar, ScalarType, Value};
@@ -8,7 +7,7 @@ use crate::yaml::{Key, Node, Scalar, ScalarType, Value};
 const IDENTITY_KEY: &str = "enable-openid-connect";
 const LEVELS: [&str; 3] = ["none", "read", "write"];
 
-pub(super) fn translate(workflow: &mut Node, aliases: TokenAliases, diags: &mut Diagnostics) {
+pub(super) fn translate(workflow: &mut Node, diags: &mut Diagnostics) {
     if let Some((at, true)) = take_flag(workflow, "enable-email-notifications") {
         diags.warn(
             at,
@@ -20,10 +19,8 @@ pub(super) fn translate(workflow: &mut Node, aliases: TokenAliases, diags: &mut 
     // Every job may get a copy, so take no more than a valid value can hold.
     let permissions = child(workflow, "permissions").filter(|node| node.size() < 16 * 1024).cloned();
     for job in children(workflow, "jobs") {
-        if aliases == TokenAliases::On {
-            add_token_variable(job, "FORGEJO_TOKEN");
-            add_token_variable(job, "GITHUB_TOKEN");
-        }
+        add_token_variable(job, "FORGEJO_TOKEN");
+        add_token_variable(job, "GITHUB_TOKEN");
         translate_permissions(job, diags);
         if let Some((at, true)) = take_flag(job, IDENTITY_KEY).or(identity) {
             allow_identity(job, permissions.as_ref(), at, diags);

@@ -20,24 +20,6 @@ pub enum Dialect {
     Forgejo,
 }
 
-/// Whether names such as `secrets.GITEA_TOKEN` stand for the job's token. Otherwise they are empty unless somebody sets them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TokenAliases {
-    On,
-    Off,
-}
-
-impl TokenAliases {
-    /// The event of a dry run is not verified, and has the newest edition.
-    pub(crate) fn for_event(event: &domain::Event) -> Self {
-        if event.verified.as_ref().is_none_or(|facts| *facts.has_token_aliases) {
-            Self::On
-        } else {
-            Self::Off
-        }
-    }
-}
-
 impl Dialect {
     /// Decides by the file's folder. `path` may be of this machine, of a repository, or the value of `uses`.
     #[must_use]
@@ -52,10 +34,10 @@ impl Dialect {
         found.unwrap_or(Self::GitHub)
     }
 
-    pub(crate) fn translate(self, workflow: &mut Node, aliases: TokenAliases, diags: &mut Diagnostics) {
+    pub(crate) fn translate(self, workflow: &mut Node, diags: &mut Diagnostics) {
         if self != Self::GitHub {
-            keys::translate(workflow, aliases, diags);
-            expressions::translate(workflow, self, aliases);
+            keys::translate(workflow, diags);
+            expressions::translate(workflow, self);
         }
     }
 
@@ -79,5 +61,5 @@ impl Dialect {
 
 /// No folder tells which forge an action is written for, so each may use the other names of the `github` context.
 pub(crate) fn translate_action(action: &mut Node) {
-    expressions::translate(action, Dialect::GitHub, TokenAliases::Off);
+    expressions::translate(action, Dialect::GitHub);
 }

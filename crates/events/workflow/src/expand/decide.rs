@@ -6,7 +6,7 @@ use super::RunIdsAndEncoding;
 use super::error::ExpandError;
 use super::jobs::{BuiltJobs, RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
 use crate::contexts::{self, RunFacts};
-use crate::dialect::{Dialect, TokenAliases};
+use crate::dialect::Dialect;
 use crate::expression::{Object, Value};
 use crate::file_cache::{FileCache, FileTracker, full_ref_key, read_pin, remote_key};
 use crate::graph::{Outcome, UpstreamJobs};
@@ -78,8 +78,7 @@ fn try_decide(
     let files = StoredFiles(files);
     let bytes =
         files.file(&format!("./{path}")).ok_or_else(|| ExpandError::NotStored { path: path.clone() })?;
-    let aliases = TokenAliases::for_event(input.event);
-    let (workflow, _) = crate::read::read_for_run(&bytes, Dialect::from_path(path), aliases)
+    let (workflow, _) = crate::read::read_all(&bytes, Dialect::from_path(path))
         .0
         .ok_or_else(|| ExpandError::NoLongerReadable { path: path.clone() })?;
     let (prefix, id) = match input.key.rsplit_once('/') {
@@ -113,9 +112,8 @@ fn try_decide(
         });
     }
     let survives_cancel = runs(&UpstreamJobs { cancelled: true, ..input.before.clone() })?;
-    let cache = FileCache::new(&files)
-        .with_own_source(contexts::own_source(input.event, &input.facts.repository))
-        .with_token_aliases(aliases);
+    let cache =
+        FileCache::new(&files).with_own_source(contexts::own_source(input.event, &input.facts.repository));
     let used = FileTracker::new(&cache);
     let source = used.resolve_source(path);
     let mut builder = RunBuilder::new(path, used, factory, &input.facts.labels);

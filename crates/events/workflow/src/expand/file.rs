@@ -10,12 +10,12 @@ use super::{ExpansionInput, FileHooks, RunIdsAndEncoding};
 use crate::compile::lint_parsed;
 use crate::diagnostic::{Diagnostic, truncate};
 use crate::diagnostic_list::Diagnostics;
-use crate::dialect::{Dialect, TokenAliases};
+use crate::dialect::Dialect;
 use crate::expression::Value;
 use crate::file_cache::{FileCache, FileTracker, Origin};
 use crate::filter::InvalidPattern;
 use crate::model::{Files, Workflow};
-use crate::read::read_for_run;
+use crate::read::read_all;
 use crate::{contexts, empty_properties};
 
 /// Maximum length in bytes of a workflow name shown for a failed run. A longer name may have caused the
@@ -60,8 +60,7 @@ enum TriggerDecision {
 impl<'a> FileExpander<'a> {
     pub(super) fn new(input: &ExpansionInput<'a>, hooks: FileHooks<'a>, own_files: &'a OwnFiles<'a>) -> Self {
         let all_files = FileCache::new(input.files)
-            .with_own_source(contexts::own_source(input.event, &input.facts.repository))
-            .with_token_aliases(TokenAliases::for_event(input.event));
+            .with_own_source(contexts::own_source(input.event, &input.facts.repository));
 
         Self {
             input: *input,
@@ -118,8 +117,7 @@ impl<'a> FileExpander<'a> {
     /// Returns the workflow, if the file can be read as one, and the errors and warnings so far.
     fn parse(&self, path: &str, bytes: &[u8]) -> (Option<Workflow>, Diagnostics) {
         let ExpansionInput { event, facts, .. } = self.input;
-        let (read, mut diagnostics) =
-            read_for_run(bytes, Dialect::from_path(path), TokenAliases::for_event(event));
+        let (read, mut diagnostics) = read_all(bytes, Dialect::from_path(path));
         let Some((workflow, template)) = read else { return (None, diagnostics) };
 
         // Warn of properties of `github` that the workflow reads but this event lacks. Only a real event is

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{
-    Capability, Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun, Release,
-    RepoId, Timestamp,
+    Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun, RepoId, Timestamp,
 };
 use state_machine::Command;
 
@@ -33,25 +32,20 @@ pub(super) async fn expansion_command(
         runs,
         reason,
         triggers: triggers.clone(),
-        finding: move_finding(state, workflows, *is_late).into(),
+        finding: move_finding(workflows, *is_late).into(),
         numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),
         verified: event.verified.clone(),
-        summary: needs_summary(event, state.release).then(|| Arc::new(summary)).into(),
+        summary: event.kind.checks_commit().then(|| Arc::new(summary)).into(),
     }))
 }
 
-fn move_finding(state: &ClusterState, workflows: &Workflows, is_late: bool) -> MoveFinding {
+fn move_finding(workflows: &Workflows, is_late: bool) -> MoveFinding {
     match workflows {
-        _ if !state.release.has(Capability::RefHistory) => MoveFinding::default(),
         _ if is_late => MoveFinding::Late,
         Workflows::Files(_) => MoveFinding::Filtered,
         _ => MoveFinding::Skipped,
     }
-}
-
-fn needs_summary(event: &Event, release: Release) -> bool {
-    event.kind.checks_commit() && release.has(Capability::Verdicts)
 }
 
 /// Builds the command that closes a delivery whose expansion failed. Returns `Err` with the reason if the
@@ -62,7 +56,6 @@ pub(super) fn failure_command(
     fence: Fence,
     delivery: &Delivery,
     now: Timestamp,
-    release: Release,
 ) -> Result<Command, String> {
     let (runs, reason) = match failure::next_action(error, delivery, now) {
         FailureAction::Retry(why) => return Err(why),
@@ -84,7 +77,10 @@ pub(super) fn failure_command(
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
-        summary: needs_summary(&delivery.event, release)
+        summary: delivery
+            .event
+            .kind
+            .checks_commit()
             .then(|| Arc::new(ExpansionSummary::new(coverage)))
             .into(),
     }))

@@ -59,7 +59,7 @@ async fn propose_runs(
     for _ in 0..MAX_TRIES {
         let command = match expansion_command(id, fence, read, &state, delivery.repo).await.or_else(|error| {
             let now = replica.state().without_jumps(delivery.accepted_at, now(replica));
-            failure_command(error, id, fence, delivery, now, state.release)
+            failure_command(error, id, fence, delivery, now)
         }) {
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,

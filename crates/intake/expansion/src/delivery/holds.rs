@@ -1,8 +1,8 @@
 //! Decides whether an option of the repository holds an event's runs for approval, as GitHub would. Pure.
 
 use cluster_state::ClusterState;
-use cluster_state::options::{APPROVE_PUBLIC_TARGETS, HELD_SENDERS, in_edition};
-use domain::{ApprovalCause, Edition, Event, EventKind, Repo, RepoId, Run};
+use cluster_state::options::{APPROVE_PUBLIC_TARGETS, HELD_SENDERS};
+use domain::{ApprovalCause, Event, EventKind, Repo, RepoId, Run};
 use workflow::contexts;
 
 pub(super) fn find(
@@ -20,29 +20,6 @@ pub(super) fn find(
     } else {
         None
     }
-}
-
-/// Returns a warning if only the repository's edition lets the runs start at once.
-pub(super) fn missing_hold_warning(
-    state: &ClusterState,
-    id: RepoId,
-    repo: &Repo,
-    event: &Event,
-) -> Option<String> {
-    let facts = event.verified.as_ref()?;
-    if facts.hold.is_some() || repo.edition() >= Edition::V0_6 || state.release < Edition::V0_6.release() {
-        return None;
-    }
-
-    let runs = match find(state, id, &in_edition(repo, Edition::V0_6), event, *facts.is_private)? {
-        ApprovalCause::PublicTarget => "pull_request_target in a public repository",
-        _ => "the runs of coding agents",
-    };
-    Some(format!(
-        "GitHub does not start {runs} by itself, but this run has started; to hold such runs for approval: troupe edition \
-         upgrade {}",
-        repo.name
-    ))
 }
 
 fn has_held_sender(state: &ClusterState, id: RepoId, repo: &Repo, event: &Event) -> bool {

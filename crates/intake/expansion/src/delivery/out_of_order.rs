@@ -1,8 +1,7 @@
 //! Finds deliveries that arrive late because the forge repeats or reorders its webhooks. A later push to the
 //! same ref may already be built and deployed, so an older commit must not run after it.
 //!
-//! This search serves only deliveries that their ref's history lacks: during an upgrade from 0.4, or when more of them
-//! wait than a history holds.
+//! This search serves only deliveries that their ref's history lacks, because more of them wait than a history holds.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

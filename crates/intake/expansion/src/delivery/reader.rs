@@ -8,8 +8,6 @@
 //!   there.
 //! - A *trial* is a run of somebody's local changes. Its commit comes with the delivery, not from the forge.
 //! - A *move* is the change of a ref to another commit. A ref's *history* lists its moves, which it calls steps.
-//! - `release.has(..)` asks whether all nodes understand a feature. A `NewDefault` is a behaviour that a repository
-//!   has only if its *edition*, the set of defaults that it follows, is new enough.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,8 +16,8 @@ use cluster_state::options::BUILDS_MERGE;
 use cluster_state::{Ancestry, Arrival, ClusterState};
 use common::text::shorten;
 use domain::{
-    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, NewDefault, ONLY_TRIGGERS,
-    Repo, Triggers, VerifiedFacts,
+    Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, ONLY_TRIGGERS, Repo, Triggers,
+    VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
 use job_context::contexts::{self, needs};
@@ -185,9 +183,6 @@ impl DeliveryReader<'_> {
     async fn resolve_commit(&self, event: &mut Event) -> Result<EventCommit, ExpansionError> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
 
-        if self.defaults_to_main().await? {
-            event.git_ref = "main".to_owned();
-        }
         if self.builds_merge() {
             // A pull request that is merged already is built at the commit that merged it. For any other pull request,
             // `event.merge` is None until `resolve_origin` merges it.
@@ -216,15 +211,11 @@ impl DeliveryReader<'_> {
         let verified =
             trust::verify(state, mirrors, repo, event, source, default_ref.to_owned(), has_conflict).await?;
 
-        let workflow_commit =
-            if state.release.has(Capability::CommitFeatures) { origin.commit.clone() } else { String::new() };
         let is_private = trust::is_private(state, delivery.repo, event);
         Ok(VerifiedFacts {
             hold: holds::find(state, delivery.repo, repo, event, is_private).into(),
             chain_length: state.chain_length(delivery).into(),
-            workflow_commit: workflow_commit.into(),
-            has_committed_actions: repo.edition().has(NewDefault::CommittedActions).into(),
-            has_token_aliases: repo.edition().has(NewDefault::TokenAliases).into(),
+            workflow_commit: origin.commit.clone().into(),
             is_private: is_private.into(),
             ..verified
         })
@@ -250,9 +241,7 @@ impl DeliveryReader<'_> {
         let commit_files = self.commit_files(&task.event, &task.files, origin.commit, origin.head);
 
         // A warning without a path applies to all runs.
-        let missing_hold =
-            holds::missing_hold_warning(self.state, self.delivery.repo, self.repo, &task.event);
-        let for_all_runs = ref_warning.into_iter().chain(approval_warnings(&task.event)).chain(missing_hold);
+        let for_all_runs = ref_warning.into_iter().chain(approval_warnings(&task.event));
         let mut warnings = Vec::from_iter(for_all_runs.map(|text| (None, text)));
         warnings.extend(self.unknown_id_warnings(&task.files).await);
 
@@ -396,26 +385,6 @@ impl DeliveryReader<'_> {
         Ok(())
     }
 
-    /// Returns whether the event gets `main` as its ref. A dispatch without a ref normally goes to the default branch.
-    /// In a repository of an older edition, it goes to `main` if that branch exists.
-    async fn defaults_to_main(&self) -> Result<bool, ExpansionError> {
-        let event = &self.delivery.event;
-        let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
-        // Wait until all nodes know this rule, so that during an upgrade the branch does not depend on which node
-        // expands the event.
-        let prefers_main = self.state.release.has(Capability::StrictEditions)
-            && !self.state.has_default(self.repo, NewDefault::DefaultBranchDispatch);
-        if !lacks_ref || !prefers_main {
-            return Ok(false);
-        }
-
-        match self.mirrors.resolve_ref(&self.source("refs/heads/main", ""), self.started_at).await {
-            Ok(_) => Ok(true),
-            Err(Error::NoSuchCommit { .. }) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     /// Finds the commit to read workflow files from. Also merges a pull request, if the repository builds merges.
     ///
     /// `is_own` is false in one case: a closed pull request claims to come from the repository itself, but no branch or
@@ -510,7 +479,7 @@ impl DeliveryReader<'_> {
         let facts = RunFacts {
             variables: needs::variables(state, Some(delivery.repo)),
             labels: contexts::cluster_labels(state),
-            sender_name: contexts::actor_name(state, Some(repo), &event.sender),
+            sender_name: contexts::token_name(state, &event.sender),
             ..contexts::repository_facts(delivery.repo, repo)
         };
 
@@ -530,7 +499,6 @@ impl DeliveryReader<'_> {
             with_own_range: ranges.workflows_with_own_range(),
             only_path: Arc::clone(&delivery.only_path),
             facts,
-            release: state.release,
         }
     }
 }

@@ -187,7 +187,7 @@ fn refused_hosts(state: &ClusterState, repo: &RepoName, run: &NewRun) -> Vec<Str
 impl WorkflowSet {
     /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
-        let mut task = Expand { release: state.release, ..self.task.clone() };
+        let mut task = self.task.clone();
         task.facts.run_numbers = self
             .task
             .files

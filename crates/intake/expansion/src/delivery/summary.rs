@@ -3,9 +3,7 @@
 use cluster_state::ClusterState;
 use domain::EventKind::{self, MergeGroup, PullRequest, PullRequestTarget, Push};
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{
-    Capability, Coverage, Event, ExpansionSummary, NewDefault, NewRun, RepoId, SkipCause, SkippedWorkflow,
-};
+use domain::{Coverage, Event, ExpansionSummary, NewRun, RepoId, SkipCause, SkippedWorkflow};
 use workflow::contexts;
 
 use crate::isolation::listeners::Listener;
@@ -28,16 +26,14 @@ pub(super) fn summarize(
         let cause = if is_disabled(one) { SkipCause::Disabled } else { SkipCause::Paths };
         SkippedWorkflow::new(&one.path, &one.name, cause)
     });
-    // Older editions forget what has changed while a file was invalid, as GitHub does.
-    let keeps_changes = event.kind == Push
-        && event.git_ref.starts_with("refs/heads/")
-        && state.repo_has(repo, NewDefault::FiltersSeeSkippedPushes);
+    // Path filters see later what has changed while their file was invalid. GitHub forgets that.
+    let keeps_changes = event.kind == Push && event.git_ref.starts_with("refs/heads/");
     let unasked = runs
         .iter()
         .filter(|run| keeps_changes && invalid.contains(&run.path))
         .map(|run| SkippedWorkflow::new(&run.path, &run.name, SkipCause::Invalid));
     let enabled = Vec::from_iter(listeners.iter().filter(|one| !is_disabled(one)));
-    let carries_types = state.release.has(Capability::CarriedTypes) && !is_lifted(Rule::CarriedTypes);
+    let carries_types = !is_lifted(Rule::CarriedTypes);
     let ignoring = enabled
         .iter()
         .filter(|one| one.ignores_new_commit && carries_types)

@@ -2,9 +2,7 @@
 
 use cluster_state::ClusterState;
 use common::text::shorten;
-use domain::{
-    Capability, Event, EventKind, PullRequest, Repo, RepoId, TrustLevel, TrustSettings, VerifiedFacts,
-};
+use domain::{Event, EventKind, PullRequest, Repo, RepoId, TrustLevel, TrustSettings, VerifiedFacts};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
@@ -36,7 +34,7 @@ pub(super) async fn verify(
     has_conflict: bool,
 ) -> Result<VerifiedFacts, Error> {
     let is_protected = !event.is_trial() && repo.protects(event.ref_and_commit().0, &default_ref);
-    let base_commit = Box::pin(base_commit::find(state, mirrors, source.repo, event, &default_ref)).await;
+    let base_commit = Box::pin(base_commit::find(mirrors, source.repo, event, &default_ref)).await;
     let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
     let level = TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust()));
     let pull_request_head = match cause {
@@ -54,8 +52,8 @@ pub(super) async fn verify(
         sender_id: sender_id(event).into(),
         chain_length: Default::default(),
         workflow_commit: Default::default(),
-        has_committed_actions: Default::default(),
-        has_token_aliases: Default::default(),
+        has_committed_actions: true.into(),
+        has_token_aliases: true.into(),
         is_private: Default::default(),
         base_commit: base_commit.into(),
         shadow: Default::default(),
@@ -66,12 +64,11 @@ pub(super) async fn verify(
 /// Computes [`VerifiedFacts::is_private`]. Without a connection, only the webhook says what the forge shows.
 pub(super) fn is_private(state: &ClusterState, repo: RepoId, event: &Event) -> Option<bool> {
     let status = state.repo_status(repo);
-    let is_private: Option<bool> = match status.link {
+    match status.link {
         _ if status.is_public => Some(false),
         Some(link) => Some(!link.is_public),
         None => contexts::text_at(&contexts::payload(event), &["repository", "private"]).parse().ok(),
-    };
-    is_private.filter(|_| state.release.has(Capability::ReadPermissions))
+    }
 }
 
 fn sender_id(event: &Event) -> String {

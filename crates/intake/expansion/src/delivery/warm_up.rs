@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Event, EventKind, NewDefault, Repo, TrustLevel, VerifiedFacts};
+use domain::{Event, EventKind, Repo, TrustLevel, VerifiedFacts};
 use serde_json::{Value, json};
 use workflow::contexts::RunFacts;
 
@@ -17,8 +17,8 @@ pub(super) fn verify(event: &Event, repo: &Repo, default_ref: &str) -> VerifiedF
         is_protected,
         default_ref: default_ref.to_owned(),
         workflow_commit: event.commit.clone().into(),
-        has_committed_actions: repo.edition().has(NewDefault::CommittedActions).into(),
-        has_token_aliases: repo.edition().has(NewDefault::TokenAliases).into(),
+        has_committed_actions: true.into(),
+        has_token_aliases: true.into(),
         ..VerifiedFacts::none()
     }
 }

@@ -7,9 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use domain::{
-    Action, DeferredAction, Event, JobDecision, NewRun, Release, Triggers, UndecidedSpec, Variables,
-};
+use domain::{Action, DeferredAction, Event, JobDecision, NewRun, Triggers, UndecidedSpec, Variables};
 use job_context::contexts::needs::Needs;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -84,8 +82,6 @@ pub struct Expand {
     /// at earlier pushes, so their filters have not seen the changes of those pushes yet.
     pub with_own_range: BTreeSet<String>,
     pub facts: RunFacts,
-    /// The release that all nodes understand. The runs are created in its format.
-    pub release: Release,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -105,7 +101,7 @@ impl Task for Expand {
 
     fn perform(self, repository: &dyn Repository) -> Expanded {
         faults::exhaust_memory();
-        let Self { files, event, only_path, with_own_range, facts, release } = &self;
+        let Self { files, event, only_path, with_own_range, facts } = &self;
 
         // The expansion calls `changed` with a workflow's path when it evaluates that workflow's path filters.
         let filtered = RefCell::new(Vec::new());
@@ -128,12 +124,7 @@ impl Task for Expand {
         };
 
         let runs = workflow::expand_with_hooks(files, hooks, &input, &mut RunFactory);
-        Expanded {
-            runs: runs.into_iter().map(|run| run.for_release(*release)).collect(),
-            listeners: listeners.take(),
-            filtered: filtered.take(),
-            invalid: invalid.take(),
-        }
+        Expanded { runs, listeners: listeners.take(), filtered: filtered.take(), invalid: invalid.take() }
     }
 }
 
@@ -185,7 +176,6 @@ pub struct Decide {
     /// Whether the run was cancelled.
     pub cancelled: bool,
     pub needs: Needs,
-    pub release: Release,
 }
 
 impl Task for Decide {
@@ -193,7 +183,7 @@ impl Task for Decide {
 
     fn perform(self, _: &dyn Repository) -> JobDecision {
         faults::overflow_stack();
-        let Self { undecided, key, contexts, event, facts, before, cancelled, needs, release } = &self;
+        let Self { undecided, key, contexts, event, facts, before, cancelled, needs } = &self;
 
         let needs_context = match needs.evaluate(event, facts) {
             Ok(context) => context,
@@ -211,7 +201,7 @@ impl Task for Decide {
             before: &upstream,
             needs: &needs_context,
         };
-        workflow::decide(&input, &RunFactory).for_release(*release)
+        workflow::decide(&input, &RunFactory)
     }
 }
 
