@@ -1,4 +1,4 @@
-//! Private items that this crate's tests use, with a module for each subject. No other crate may use them.
+//! Private items that this crate's tests and benchmarks use, with a module for each subject. No other crate may use them.
 
 pub mod abandoned_runs {
     pub use crate::cli::local_run::abandoned::{DATA_DIR, create_run_dir, find_abandoned};
@@ -12,10 +12,6 @@ pub mod backup_folder {
     pub use crate::backups::folder::LocalFolder;
 }
 
-pub mod backup_keeper {
-    pub use crate::backups::keeper::is_scheduled;
-}
-
 pub mod backup_names {
     pub use crate::backups::names::{format, parse, sort};
 }
@@ -26,28 +22,6 @@ pub mod backup_rotation {
 
 pub mod backup_schedule {
     pub use crate::backups::schedule::Schedule;
-}
-
-pub mod bench_options {
-    pub use crate::cli::bench::options::{MAX_STAGES, NumberList, parse_list};
-}
-
-pub mod bench_phases {
-    pub use crate::cli::bench::phases::{TimedJob, durations};
-}
-
-pub mod bench_rounds {
-    pub use crate::cli::bench::rounds::{Measurements, split_into_rounds};
-}
-
-pub mod bench_scrape {
-    pub use crate::cli::bench::scrape::{MetricChange, Samples};
-}
-
-pub mod bench_statistics {
-    pub use crate::cli::bench::statistics::{
-        Latencies, Summary, format_figure, per_second, percentile, ratio,
-    };
 }
 
 pub mod boot_id {
@@ -117,11 +91,11 @@ pub mod headroom {
 }
 
 pub mod logging {
-    pub use crate::logging::{directives_for_moved_targets, filter, moved_submodules};
+    pub use crate::logging::start;
 }
 
 pub mod node_slots {
-    pub use crate::server::slots::{choose_for_peer, choose_for_worker};
+    pub use crate::server::slots::choose;
 }
 
 pub mod old_settings {
@@ -130,7 +104,7 @@ pub mod old_settings {
 }
 
 pub mod open_files {
-    pub use crate::open_files::max_connections;
+    pub use crate::open_files::{fit_connection_limit, max_connections};
 }
 
 pub mod setup_machine {

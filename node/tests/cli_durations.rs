@@ -41,9 +41,3 @@ fn units_are_seconds_minutes_hours_and_days() {
     assert_eq!(seconds, [90, 0, 120, 43_200, 604_800, 5400].map(Some));
     assert_eq!(timeout("50000d"), None);
 }
-
-#[test]
-fn bench_is_accepted_but_not_listed() {
-    assert!(parse("bench submit", "--http").is_ok());
-    assert!(!Cli::command().render_help().to_string().contains("bench"));
-}

@@ -8,8 +8,8 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStderr, Command};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
 
 use crate::cli_support::{Done, finish};
 use crate::project_support::assert_has;
@@ -77,13 +77,6 @@ impl Machine {
         serde_json::from_str(&line.expect("the node has ended")).unwrap()
     }
 
-    /// Starts the node without waiting for it, and returns its standard error.
-    pub fn start_logged(&mut self, words: &str) -> Lines<BufReader<ChildStderr>> {
-        let mut command = self.command(&format!("{words} HERE"));
-        let node = self.node.insert(command.stderr(Stdio::piped()).spawn().unwrap());
-        BufReader::new(node.stderr.take().unwrap()).lines()
-    }
-
     pub async fn kill(&mut self) {
         self.node.take().unwrap().kill().await.unwrap();
     }
@@ -108,9 +101,6 @@ async fn one_command_on_each_machine_makes_a_cluster_that_renews_its_certificate
         assert_eq!(fs::metadata(third.path(name)).unwrap().permissions().mode() & 0o077, 0);
     }
     assert_has(&third.read("troupe.toml"), &["retention_hours = 77"]);
-    for machine in [&first, &second, &third] {
-        assert!(machine.path("data/slots-follow-machine").exists(), "{}", machine.ip);
-    }
 
     third.kill().await;
     let expired =

@@ -44,19 +44,17 @@ async fn large_new_node_runs_six_jobs_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_workers_and_pools_follow_the_edition_of_their_cluster() {
+async fn slots_of_new_workers_and_pools_follow_their_size() {
     let node = Alone::with_worker(|_| {}).await;
-    for (edition, name, of_worker, of_pool) in [("0.5", "new", 16, 16), ("0.4", "old", 4, 1)] {
-        assert_eq!(node.post("/v1/edition", json!({ "to": edition })).await.0, 200);
-        let worker = node.add_worker(name, large_machine).await;
-        assert_eq!(node.store().state().nodes.get(&worker.node).unwrap().capacity.slots, of_worker);
-        Box::pin(worker.stop()).await;
-        // The second command changes a pool that exists.
-        for cpus in [32, 8] {
-            let command = format!("pool set {name} --cpu-millis {cpus}000 --memory-mib 96Gi");
-            assert_eq!(troupe(&node, &command).await.code, 0);
-            assert_eq!(node.get(&format!("/v1/pools/{name}")).await.1["settings"]["slots"], of_pool);
-        }
+    let worker = node.add_worker("large", large_machine).await;
+    assert_eq!(node.store().state().nodes.get(&worker.node).unwrap().capacity.slots, 16);
+    Box::pin(worker.stop()).await;
+
+    // The second command changes a pool that exists.
+    for cpus in [32, 8] {
+        let command = format!("pool set large --cpu-millis {cpus}000 --memory-mib 96Gi");
+        assert_eq!(troupe(&node, &command).await.code, 0);
+        assert_eq!(node.get("/v1/pools/large").await.1["settings"]["slots"], 16);
     }
     node.stop().await;
 }

@@ -7,7 +7,8 @@
 # measurement waits until the machine is idle. Prints the medians, and the lowest and highest ratio.
 #
 # Environment:
-#   TROUPE_BIN    an optimized troupe
+#   TROUPE_BIN    an optimized troupe. For `jobs`, troupe-bench must be beside it:
+#                 cargo build --profile dist -p node -p bench
 #   BENCH_TURNS   number of turns (default 3)
 #   BENCH_PORT    first of four ports on loopback (default 17100)
 set -euo pipefail

@@ -8,8 +8,9 @@
 # to submit a run and cancel it again. That time depends less on other load of the machine.
 #
 # Environment:
-#   TROUPE_BIN     an optimized troupe of this repository; without it, the script builds one
-#   EARLIER_BIN    the same for COMMIT
+#   TROUPE_BIN     an optimized troupe of this repository, with its troupe-bench beside it; without it, the script
+#                  builds both
+#   EARLIER_BIN    the same for COMMIT. Up to release 0.6, troupe itself has the benchmarks
 #   BENCH_SECONDS  duration of each stage (default 5)
 set -euo pipefail
 
@@ -24,19 +25,23 @@ PORT=17000 BENCH=$HERE/run
 # shellcheck source=scripts/lib/bench.sh
 source scripts/lib/bench.sh
 
-# Builds the optimized binary of the source folder SOURCE and copies it to TO. Arguments: SOURCE TO
+# Builds the optimized binaries of the source folder SOURCE and copies them to the folder TO. Arguments: SOURCE TO
 build() {
+    local packages=(-p node) programs=(troupe)
+    if [[ -d $1/tests/bench ]]; then packages+=(-p bench) programs+=(troupe-bench); fi
     # These are the settings of the profile `dist`, which earlier commits lack.
     (cd "$1" && CARGO_PROFILE_RELEASE_OPT_LEVEL=3 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 CARGO_PROFILE_RELEASE_LTO=thin \
-        cargo build --release --locked -p node --target-dir "$HERE/target")
-    cp "$HERE/target/release/troupe" "$2"
+        cargo build --release --locked "${packages[@]}" --target-dir "$HERE/target")
+    rm -rf "$2"
+    mkdir -p "$2"
+    cp "${programs[@]/#/$HERE/target/release/}" "$2"
 }
 
 # Measures one build with the scripts of that build. Arguments: NAME SOURCE BINARY
 turn() {
     # shellcheck source=scripts/lib/bench.sh
     source "$2/scripts/lib/bench.sh"
-    TROUPE=$3
+    TROUPE=$3 TROUPE_BENCH_BIN=$(dirname "$3")/troupe-bench
     stage "$1" links 64 over_links submit
     stage "$1" links 1024 over_links submit
     stage "$1" http 64 over_http
@@ -80,8 +85,8 @@ main() {
     mkdir -p "$source"
     git archive "$commit" | tar -x -m -C "$source"
     [[ -n $now && -n $earlier ]] || find_rust
-    if [[ -z $earlier ]]; then build "$source" "$HERE/earlier"; earlier=$HERE/earlier; fi
-    if [[ -z $now ]]; then build "$ROOT" "$HERE/now"; now=$HERE/now; fi
+    if [[ -z $earlier ]]; then build "$source" "$HERE/earlier"; earlier=$HERE/earlier/troupe; fi
+    if [[ -z $now ]]; then build "$ROOT" "$HERE/now"; now=$HERE/now/troupe; fi
     now=$(realpath "$now") earlier=$(realpath "$earlier")
     : >"$HERE/figures"
     rm -rf "$BENCH"

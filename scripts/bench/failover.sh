@@ -2,15 +2,16 @@
 # Measures how long submits are not accepted after the leader stops. Runs three nodes on this machine and
 # stops each leader in turn.
 #
-#   scripts/bench/failover.sh [--planned] [OPTIONS of `troupe bench failover`]
+#   scripts/bench/failover.sh [--planned] [OPTIONS of `troupe-bench failover`]
 #
 # By default the leader is killed with kill -9, and started again after another node has taken over. With
 # --planned it hands over (`troupe cluster transfer-leader`).
 #
 # Environment:
-#   TROUPE_BIN    the troupe binary to measure; without it, the script builds one
-#   BENCH_DIR     folder for temporary data (default target/bench); must be on the disk to be measured
-#   BENCH_PORT    the first of thirty ports (default 17000)
+#   TROUPE_BIN         the troupe binary to measure; without it, the script builds one
+#   TROUPE_BENCH_BIN   the same for troupe-bench, which measures it
+#   BENCH_DIR          folder for temporary data (default target/bench); must be on the disk to be measured
+#   BENCH_PORT         the first of thirty ports (default 17000)
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -32,6 +33,7 @@ build() {
         cargo build --profile dist --locked -p node
         TROUPE=$target/dist/troupe
     fi
+    find_bench
 }
 
 finish() {
@@ -48,7 +50,7 @@ main() {
     trap finish EXIT
     trap 'exit 130' INT TERM
     troupe_up
-    # `troupe bench` runs the commands below in its own shell, which needs these variables.
+    # `troupe-bench` runs the commands below in its own shell, which needs these variables.
     export BENCH TROUPE
     if [[ ${1:-} == --planned ]]; then
         shift

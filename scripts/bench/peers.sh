@@ -17,6 +17,7 @@
 #
 # Environment:
 #   TROUPE_BIN         the troupe binary to measure; without it, the script builds one
+#   TROUPE_BENCH_BIN   the same for troupe-bench, which measures it
 #   PEERS_BIN          the clients of the other systems; without it, the script builds them from scripts/bench/peers
 #   BENCH_RABBITMQ     folder with rabbitmq-server, rabbitmqctl and their Erlang; without it, Debian's are used
 #   BENCH_DIR          folder for temporary data (default target/bench); must be on the disk to be measured

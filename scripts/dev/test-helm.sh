@@ -125,9 +125,8 @@ check_values() {
     expect_refusal slot "${render[@]}" --set workers.slot=2
     expect_refusal 'at most' "${render[@]}" --set workers.min=11
     expect_refusal 'to zero' "${render[@]}" --set workers.autoscaler=hpa,workers.min=0
-    expect_refusal edition "${render[@]}" --set edition=0.1
-    "${render[@]}" --set edition=0.4 >last
-    grep -qF 'TROUPE_CLUSTER__EDITION, value: "0.4"' last || die "the peers do not get the edition"
+    expect_refusal worker "${render[@]}" --set worker.min=1
+    "${render[@]}" --set-string obsolete=0.4 >last || die "a value of an earlier chart is refused"
     say "wrong values are refused"
 }
 

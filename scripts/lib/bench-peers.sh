@@ -30,6 +30,7 @@ build() {
         cargo build --profile dist --locked -p node
         TROUPE=$target/dist/troupe
     fi
+    find_bench
     if [[ -z $PEERS ]]; then
         cargo build --release --locked --manifest-path scripts/bench/peers/Cargo.toml --target-dir "$target/peers"
         PEERS=$target/peers/release/peers

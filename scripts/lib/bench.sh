@@ -3,9 +3,20 @@
 # without a demo repository. All settings that affect durability have their defaults.
 #
 # Source this after common.sh; do not run it. All files are in the directory $BENCH. The caller sets TROUPE
-# (the binary), PORT (the first of thirty ports) and an EXIT trap that calls troupe_down.
+# (the binary), PORT (the first of thirty ports) and an EXIT trap that calls troupe_down. It calls
+# find_bench before it measures.
 
 : "${PORT:=17000}"
+
+# Builds the measuring program unless TROUPE_BENCH_BIN names it, and makes that path absolute.
+find_bench() {
+    if [[ -z ${TROUPE_BENCH_BIN:-} ]]; then
+        find_rust
+        TROUPE_BENCH_BIN=$(cargo build --profile dist --locked -p bench --message-format json-render-diagnostics |
+            sed -n 's/.*"executable":"\([^"]*troupe-bench\)".*/\1/p')
+    fi
+    TROUPE_BENCH_BIN=$(realpath "$TROUPE_BENCH_BIN")
+}
 
 # The Nth node's ports, as in cluster-up.sh.
 http_port() { printf '%d' $((PORT + 10 * ($1 - 1))); }
@@ -93,16 +104,16 @@ troupe_down() {
     rm -rf "$BENCH"
 }
 
-# Runs `troupe bench WHAT` over the links of the cluster. Uses TROUPE_TOKEN, or the benchmark's own token.
+# Runs `troupe-bench WHAT` over the links of the cluster. Uses TROUPE_TOKEN, or the benchmark's own token.
 over_links() {
     local what=$1
     shift
-    TROUPE_TOKEN=${TROUPE_TOKEN:-$(<"$BENCH/token")} "$TROUPE" bench "$what" --nodes "$(cluster_ports)" --ca "$BENCH/pki/ca.pem" --cert "$BENCH/pki/bench.pem" \
+    TROUPE_TOKEN=${TROUPE_TOKEN:-$(<"$BENCH/token")} "$TROUPE_BENCH_BIN" "$what" --nodes "$(cluster_ports)" --ca "$BENCH/pki/ca.pem" --cert "$BENCH/pki/bench.pem" \
         --key "$BENCH/pki/bench-key.pem" --disk "$BENCH" "$@"
 }
 
-# Runs `troupe bench submit` over HTTP.
+# Runs `troupe-bench submit` over HTTP.
 over_http() {
     TROUPE_ADDR=$(list "http://127.0.0.1:$(http_port 1)" "http://127.0.0.1:$(http_port 2)" "http://127.0.0.1:$(http_port 3)") \
-        TROUPE_TOKEN=$(cat "$BENCH"/node-*/data/admin-token) "$TROUPE" bench submit --http --disk "$BENCH" "$@"
+        TROUPE_TOKEN=$(cat "$BENCH"/node-*/data/admin-token) "$TROUPE_BENCH_BIN" submit --http --disk "$BENCH" "$@"
 }

@@ -7,9 +7,6 @@ imagePullSecrets: []
 # A Secret with ca.pem, ca-key.pem, secrets.key and admin-token. If empty, the chart creates one and keeps it.
 existingSecret: ""
 
-# The edition of a new cluster, in quotes, such as "0.4". Empty means the newest. A later change does not switch the cluster.
-edition: ""
-
 # The Service for pages, the API and webhooks: plain HTTP on port 7070.
 serviceType: ClusterIP
 

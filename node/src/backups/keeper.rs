@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{BackupFailure, BackupFile, BackupFolder, ClusterId, CopyLocation, Edition};
+use domain::{BackupFailure, BackupFile, BackupFolder, ClusterId, CopyLocation};
 use raft_store::Store;
 use raft_store::backup::CapturedState;
 use replication::ClusterStorage;
@@ -19,14 +18,9 @@ use super::records::{BackupRecords, shorten};
 use super::schedule::Schedule;
 use super::uploader::Uploader;
 use super::{metrics, names};
-use crate::config::{Backup, Config};
+use crate::config::Config;
 
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The schedule is a default of edition 0.4. Like every protection, it stays when the cluster goes back from that.
-pub fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
-    is_chosen || state.edition() >= Edition::V0_4 || !state.backups.is_empty()
-}
 
 #[derive(Clone)]
 pub(crate) struct Keeper {
@@ -35,8 +29,6 @@ pub(crate) struct Keeper {
     storage: ClusterStorage,
     started_at: Instant,
     interval: Duration,
-    /// Whether any setting of `[backup]` differs from its default.
-    is_chosen: bool,
     folder: LocalFolder,
     schedule: Schedule,
     /// Until the first try since the node's start, the result that was on record. `None` until that is read.
@@ -69,7 +61,6 @@ impl Keeper {
             storage,
             started_at: Instant::now(),
             interval,
-            is_chosen: config.backup != Backup::default(),
             folder: LocalFolder {
                 path: std::path::absolute(&path).unwrap_or(path),
                 // Well above the limit at which the node takes no more work.
@@ -99,7 +90,7 @@ impl Keeper {
             // rotate others away.
             let Some(cluster) = self.store.live_leader().and(self.store.state().cluster) else { continue };
             let mut local = self.read_folder(cluster).await;
-            if is_scheduled(&self.store.state(), self.is_chosen) && self.is_due(&local, cluster) {
+            if self.is_due(&local, cluster) {
                 self.back_up(cluster).await;
                 local = self.read_folder(cluster).await;
             }

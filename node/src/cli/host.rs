@@ -26,13 +26,8 @@ impl Host for WithNode {
         local_token::create(&local_token::load_config(peer)?, request).await
     }
 
-    async fn run_workflow(
-        client: impl FnOnce() -> Result<Client, Failure>,
-        args: workflow_run::Args,
-        workflow: &[u8],
-        json: bool,
-    ) -> Result<u8, Failure> {
-        Box::pin(local_run::run(client, args, workflow, json)).await
+    async fn run_workflow(args: workflow_run::Args, workflow: &[u8], json: bool) -> Result<u8, Failure> {
+        Box::pin(local_run::run(args, workflow, json)).await
     }
 
     async fn back_up(client: &Client, args: &BackupArgs, json: bool) -> Result<u8, Failure> {

@@ -96,9 +96,6 @@ pub async fn join(
         write_atomically(&Uplink::peers_file(data), &ticket.addrs.join("\n"), 0o644)?;
         write_atomically(&Worker::request_file(config), &newcomer.csr_pem, 0o644)?;
     }
-    if *papers.slots_follow_machine {
-        server::slots::mark_if_new(data)?;
-    }
     rejoin::remember_token(data, ticket)?;
     pending.install(config, &papers)?;
     tracing::info!(cluster = %papers.cluster, %node, "joined");

@@ -42,8 +42,7 @@ pub async fn create(config: &Config, request: &NewToken) -> Result<CreatedToken,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(needs_root(data)),
         Err(error) => {
             let why = format!(
-                "cannot reach a peer with the data directory {}: {error}\nstart the node, or restart it if it runs \
-                 an earlier release",
+                "cannot reach a peer with the data directory {}: {error}\nstart the node",
                 data.display()
             );
             Err(Problem::new(Code::Unavailable, why).into())

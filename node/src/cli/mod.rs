@@ -2,7 +2,6 @@
 
 mod backup;
 mod backup_source;
-pub(crate) mod bench;
 mod ca;
 mod config;
 pub(crate) mod doctor;
@@ -28,8 +27,8 @@ use clap::Subcommand;
 use client::cluster_options::ClusterOptions;
 pub use client::{Client, Failure};
 use client::{
-    event_file, event_stream, failure, input, interrupts, lint, lost_output, nodes, output, plan, run_stream,
-    saved_logins, table, target, times,
+    event_file, failure, input, interrupts, lint, lost_output, nodes, output, plan, saved_logins, table,
+    times,
 };
 
 use node_failure::NodeFailure;
@@ -42,9 +41,6 @@ pub enum Command {
     Init {
         #[command(flatten)]
         args: setup::Args,
-        /// Give the new cluster the defaults of an earlier release, such as 0.4 [default: the newest].
-        #[arg(long, conflicts_with = "restore")]
-        edition: Option<domain::Edition>,
         #[command(flatten)]
         restore: setup::RestoreArgs,
     },
@@ -87,9 +83,6 @@ pub enum Command {
     Ca(ca::Command),
     #[command(flatten)]
     Shared(client::Command),
-    /// Measure the cluster against baselines of this machine.
-    #[command(subcommand, hide = true)]
-    Bench(bench::Command),
 }
 
 /// Parses this process's arguments and runs the command.
@@ -121,9 +114,9 @@ async fn run(command: Command, options: ClusterOptions<'_>, json: bool) -> Resul
         Command::Node { command: Some(command), .. } => {
             return nodes::run(&options.client()?, command, json).await;
         }
-        Command::Init { args, edition, restore } => {
+        Command::Init { args, restore } => {
             doctor::warn_before_setup(args.config_path(), &[]).await;
-            Box::pin(setup::init(&args, edition, &restore, json)).await?
+            Box::pin(setup::init(&args, &restore, json)).await?
         }
         Command::Join { ticket, args, driver } => {
             doctor::warn_before_setup(args.config_path(), &driver).await;
@@ -134,10 +127,6 @@ async fn run(command: Command, options: ClusterOptions<'_>, json: bool) -> Resul
         Command::Config(command) => config::run(&command, json)?,
         Command::Ca(command) => ca::run(&command, json)?,
         Command::Shared(command) => return Box::pin(command.run::<Cli, host::WithNode>(options, json)).await,
-        // A benchmark must not flood a cluster only because it is remembered.
-        Command::Bench(command) => {
-            return Box::pin(bench::run(&options.client_without_login()?, command, json)).await;
-        }
     }
     Ok(0)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use client::host::RestoreArgs;
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, Retention};
 use domain::settings::{BUCKET, LOG_DAYS, RETENTION_HOURS, Value};
 use domain::{Digest, NodeId};
 use job_context::job_secrets::stored_secrets;
@@ -262,11 +262,17 @@ async fn list_bucket(
 /// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
 /// immediately, so it would delete restored runs on its first start.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
-    let own = state.with_default_retention(config.shared_settings());
-    for name in [RETENTION_HOURS.name, LOG_DAYS.name] {
+    let own = Retention::fill_in(config.shared_settings());
+    // No log has outlived its run, even if the old cluster's time for logs is longer.
+    let old_run_days = match state.settings.get(&RETENTION_HOURS.name.into()) {
+        Some(Value::Number(hours)) => hours.div_ceil(24),
+        _ => u64::MAX,
+    };
+
+    for (name, enough) in [(RETENTION_HOURS.name, u64::MAX), (LOG_DAYS.name, old_run_days)] {
         if let (Some(&Value::Number(old)), Some(&Value::Number(own))) =
             (state.settings.get(&name.into()), own.get(name))
-            && own < old
+            && own < old.min(enough)
         {
             return Err(Failure::ShorterRetention { name, own, old });
         }
@@ -276,7 +282,7 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
 
 /// Lists the settings that the old cluster had agreed on, and for which this node has other values.
 fn other_settings(state: &ClusterState, config: &Config) -> Vec<String> {
-    let own = state.with_default_retention(config.shared_settings());
+    let own = Retention::fill_in(config.shared_settings());
     let others = state.settings.iter().filter(|(name, old)| own.get(*name).is_some_and(|own| own != *old));
     others.map(|(name, old)| format!("{name} = {old}")).collect()
 }

@@ -4,13 +4,14 @@ use figment::Figment;
 use figment::value::Value;
 use serde::de::DeserializeOwned;
 
-/// Does what `Figment::extract` does, with the same errors.
+/// Does what `Figment::extract` does, with the same errors, except that it ignores obsolete keys.
 ///
 /// `Figment::extract` compiles the visitor of every struct six times, to support special types of figment that no
 /// setting has. Deserializing a plain `Value` compiles it once, but leaves the source out of an error.
 pub fn extract<T: DeserializeOwned>(figment: &Figment) -> Result<T, Box<figment::Error>> {
     // The empty path names the whole configuration.
-    let merged = figment.find_value("")?;
+    let mut merged = figment.find_value("")?;
+    super::migration::remove_obsolete_keys(&mut merged);
 
     merged.deserialize().map_err(|mut error| {
         let source = setting_at(&merged, &error.path).tag();

@@ -3,10 +3,10 @@
 
 mod backup;
 mod driver;
-mod edition;
 pub(crate) mod extract;
 mod image;
 mod mail;
+mod migration;
 mod network;
 mod pools;
 mod properties;
@@ -263,7 +263,7 @@ impl Config {
         if ![1, 3, 5, 7].contains(&self.cluster.max_voters) {
             return invalid("cluster.max_voters", &self.cluster.max_voters, "1, 3, 5 or 7");
         }
-        let run_days = self.queue.retention().longest_run_hours().div_ceil(24);
+        let run_days = self.queue.retention().with_defaults().run_hours.div_ceil(24);
         for (field, days) in
             [("queue.log_days", self.queue.log_days), ("queue.artifact_days", self.queue.artifact_days)]
         {

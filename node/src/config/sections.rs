@@ -30,8 +30,7 @@ pub struct Node {
     /// workspaces. A job may write more than it has reserved, until the disk is nearly full.
     pub disk_mib: u32,
     /// Maximum number of attempts at the same time, 0 to 1024; 0 means that this node runs no jobs.
-    /// If it is not set, a node that founds a cluster of edition 0.5 alone, or joins one with a token, has one for
-    /// every 2 CPUs and 6 GiB, and at least 4.
+    /// If it is not set, a node without a driver has one for every 2 CPUs and 6 GiB, and at least 4.
     pub slots: u16,
     /// Whether nobody has set `slots`, so that the node may raise it. This is no setting.
     #[serde(skip)]
@@ -90,12 +89,6 @@ pub struct Cluster {
     /// Number of nodes that form a new cluster, 1 to 7. The cluster starts when exactly this many new nodes
     /// have found each other.
     pub bootstrap_expect: usize,
-    /// Edition of a new cluster, such as "0.4", for scripts that need the defaults of that release; empty means the
-    /// newest. The nodes that form the cluster must agree on it. It does not change a cluster that exists or is
-    /// restored.
-    #[serde(with = "super::edition")]
-    #[schemars(with = "String")]
-    pub edition: Option<domain::Edition>,
     /// File with the CA's certificate.
     pub ca: PathBuf,
     /// File with this node's certificate, from `troupe ca issue`.
@@ -123,7 +116,6 @@ impl Default for Cluster {
             advertise: String::new(),
             seeds: Vec::new(),
             bootstrap_expect: 1,
-            edition: None,
             ca: PathBuf::from("ca.pem"),
             cert: PathBuf::from("node-1.pem"),
             key: PathBuf::from("node-1-key.pem"),
@@ -235,8 +227,8 @@ pub enum OnStop {
 pub struct Runner {
     /// What runs the jobs: "docker", or "fake" (plain processes without isolation, for tests only).
     pub executor: Executor,
-    /// Image for jobs that do not specify one. While it has this value, repositories of edition 0.4 and later get a
-    /// runner image instead (see `[image]`).
+    /// Image for jobs that do not specify one. While it has this value, jobs get a runner image instead (see
+    /// `[image]`).
     pub default_image: String,
     /// Image with a Docker engine (`dockerd`), for jobs of repositories that have the `docker` setting
     /// enabled.
@@ -287,8 +279,8 @@ pub struct Runner {
     /// Disk budget in MiB for spares, 0 to 16777216: checkouts, caches and snapshots that an idle node unpacks for its
     /// next jobs. 0 turns them off.
     pub spares_mib: u64,
-    /// Number of started containers that may wait for recent or coming jobs, 0 to 256. From edition 0.4 of the cluster it
-    /// counts for each slot, up to 256 in all. Each takes about 10 MiB of memory.
+    /// Number of started containers that may wait for recent or coming jobs, 0 to 256. It counts for each slot, up to
+    /// 256 in all. Each takes about 10 MiB of memory.
     pub warm_containers: u16,
 }
 

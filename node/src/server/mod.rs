@@ -1,10 +1,8 @@
 //! Starts a peer (cluster port, store, actors, HTTP) and stops it in order.
 
 pub(crate) mod boot;
-mod edition;
 mod error;
 mod process;
-mod proxy;
 mod services;
 pub(crate) mod slots;
 mod worker;
@@ -60,7 +58,6 @@ pub struct Server {
     actors: actors::root::Handle,
     links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
     streams: TaskTracker,
-    _routes: Arc<egress::RoutePreference>,
     process: Process,
 }
 
@@ -102,7 +99,8 @@ impl Server {
         // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
         let (mut process, http) = Process::open(config, board.clone()).await?;
-        let with_slots = slots::choose_for_peer(config)?;
+        let mut with_slots = Box::new(config.clone());
+        slots::choose(&mut with_slots);
         let config = &*with_slots;
         let Process { node, boot, http_addr, .. } = process;
         let identity = process.identity.clone();
@@ -136,7 +134,6 @@ impl Server {
             cluster_addr: cluster_addr.clone(),
             seeds: config.cluster.seeds.clone(),
             bootstrap_expect: config.cluster.bootstrap_expect,
-            edition: config.cluster.edition,
             tasks: board.clone(),
             transport: Arc::new(dialer),
             incoming: Box::new(incoming),
@@ -162,12 +159,6 @@ impl Server {
         }
         let mailer = mailer.filter(|_| !is_drill);
         let trace_destination = trace_destination.filter(|_| !is_drill);
-        let followed = store.clone();
-        let _routes = proxy::follow_edition(move || followed.state());
-        if let Some(configured) = config.cluster.edition {
-            let store = store.clone();
-            services.add("edition", move || edition::warn_if_ignored(configured, store.clone()));
-        }
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             services.add("renewal", move || renewal.clone().repeat());
@@ -280,7 +271,7 @@ impl Server {
         serve_admin_socket(&process, store.clone());
         process.serve_http(config, http, Destination::Here(routes));
         tracing::info!(%node, %http_addr, "the node is running");
-        Ok(Self { http_addr, node, store, storage, request_hook, actors, links, streams, _routes, process })
+        Ok(Self { http_addr, node, store, storage, request_hook, actors, links, streams, process })
     }
 
     /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.

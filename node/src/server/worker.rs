@@ -26,7 +26,6 @@ pub struct Worker {
     pub uplink: Arc<Uplink>,
     actors: actors::root::Handle,
     work: attempt::ContainerWork,
-    _routes: Arc<egress::RoutePreference>,
     process: Process,
 }
 
@@ -56,8 +55,6 @@ impl Worker {
         let tasks = process.board.clone();
         let data = process.data_dir.clone();
         services.add("sync proof", move || proofs::prove_syncs(tasks.clone(), data.clone()));
-        let followed = Arc::clone(&uplink);
-        let _routes = super::proxy::follow_edition(move || followed.state());
         let started = Arc::new(OnceLock::new());
         let link = Arc::clone(&uplink);
         let parts = Arc::clone(&started);
@@ -80,7 +77,7 @@ impl Worker {
         };
         let LinkStatus::Linked(welcome) = status else { return Err(dismissal(&status)) };
         let mut config = config.with_welcome(&welcome)?;
-        super::slots::choose_for_worker(&mut config, &uplink.state())?;
+        super::slots::choose(&mut config);
         let name = config.node.name.parse()?;
         if let Some(known) = uplink.state().member_name(node).filter(|known| **known != name) {
             let expected = format!("{known}, with which this worker has joined");
@@ -114,7 +111,7 @@ impl Worker {
         let renew = move |renew_now, _| certificate.clone().keep_current(renew_now, tasks.clone());
         process.reloads.push(services.add_reloader("renewal", renew));
         tracing::info!(%node, http_addr = %process.http_addr, pool = config.node.pool, "the worker is running");
-        Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, _routes, process })
+        Ok(Self { http_addr: process.http_addr, node, uplink, actors, work, process })
     }
 
     /// Holds the certificate request with which the worker has joined. The peers sign no other.

@@ -108,7 +108,7 @@ impl Checkout {
             .env("TMPDIR", self.temporary())
             // No test may ask a registry of somebody else.
             .env("TROUPE_IMAGE__BASE", "127.0.0.1:1/none")
-            // With the developer's login, a local run would ask that cluster for its edition.
+            // No test may use the developer's login.
             .env("XDG_CONFIG_HOME", self.dir.path())
             .env_remove("TROUPE_TOKEN")
             .stdin(Stdio::null())

@@ -168,23 +168,6 @@ impl Alone {
         Self { http, server, config, worker: None, token: String::new(), host, dir }
     }
 
-    /// Options with which a bench connects to the cluster port, with a certificate of its own.
-    pub fn links(&self) -> Vec<String> {
-        let out = self.dir.path();
-        let files = transport::ca::issue(out, out, &"bench".parse().unwrap(), 1).unwrap();
-        let leader = self.server.store.leadership().borrow().leader.clone().unwrap();
-        let text = |path: std::path::PathBuf| path.to_str().unwrap().to_owned();
-        [
-            ("--nodes", leader.1.cluster_addr),
-            ("--ca", text(files.ca)),
-            ("--cert", text(files.cert)),
-            ("--key", text(files.key)),
-        ]
-        .into_iter()
-        .flat_map(|(option, value)| [option.to_owned(), value])
-        .collect()
-    }
-
     pub fn store(&self) -> &Store {
         &self.server.store
     }

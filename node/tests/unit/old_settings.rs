@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, Retention};
 use domain::settings::Value;
 use node::config::Config;
 use node::internals::old_settings::{ConfigFile, SourceBucket, suggest};
 
 fn restored(old: &Config, own: &str, source: Option<&SourceBucket<'_>>) -> Config {
     let mut state = ClusterState::default();
-    for (name, value) in state.with_default_retention(old.shared_settings()) {
+    for (name, value) in Retention::fill_in(old.shared_settings()) {
         state.settings.insert(name, value);
     }
     state.settings.insert("of.another_release".into(), Value::Number(1));

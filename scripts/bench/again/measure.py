@@ -164,7 +164,7 @@ def measure_jobs(node: BenchNode) -> None:
         ("the same, 8 at once", "--at-once 8 --jobs 72", 1.0),
     ]:
         settle()
-        command = [str(node.binary), "bench", "jobs", "--json", "--image", "troupe/busybox:local", *options.split()]
+        command = [str(node.binary.with_name("troupe-bench")), "jobs", "--json", "--image", "troupe/busybox:local", *options.split()]
         stage = json.loads(subprocess.check_output(command, env=node.cli_variables()))["stages"][0]
         report(what, [stage["troupe"]["latency"]["p50_ms"]], [stage["docker"]["latency"]["p50_ms"]], aim)
         print("   ", ", ".join(f"{one['phase']} {one['latency']['p50_ms']:.0f}" for one in stage["phases"] if one["latency"]))

@@ -80,13 +80,14 @@ def peak_mib(node: Node) -> int:
     return int(Path(f"/proc/{node.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) // 1024
 
 
-def measure_submits(cluster: Cluster, count: int) -> Figures:
+def measure_submits(cluster: Cluster, bench: Path, count: int) -> Figures:
     workers = [cluster.add_node(number, slots=4) for number in range(4, 4 + count)]
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(lambda worker: worker.join(cluster.peers[0], "worker"), workers))
     until("all workers have registered", lambda: len(cluster.workers()) == count)
     run("sync")
-    printed = cluster.leader().cli("bench submit --http --clients 64 --max 900000 --json")
+    options = "--http --clients 64 --max 900000 --json".split()
+    printed = run(bench, "submit", *options, cwd=cluster.folder, env=cluster.leader().cli_variables())
     return {"submits_per_second": json.loads(printed)["stages"][0]["submits_per_second"]}
 
 
@@ -165,14 +166,22 @@ def measure_failover(cluster: Cluster, count: int) -> Figures:
     }
 
 
-def measure_jobs(cluster: Cluster, count: int, jobs: int) -> Figures:
+def measure_jobs(cluster: Cluster, bench: Path, count: int, jobs: int) -> Figures:
     home = cluster.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm", ignore_cleanup_errors=True))
     # Starting a job's process blocks a thread. Real workers do not wait for each other's.
     variables = cluster.peers[0].cli_variables() | {"TMPDIR": home, "TOKIO_WORKER_THREADS": "32"}
     (cluster.folder / "workers").mkdir()
-    spawn(cluster, [cluster.binary, "bench", "workers", str(count)], cluster.folder / "workers", variables)
+    spawn(cluster, [bench, str(count), "--troupe", cluster.binary], cluster.folder / "workers", variables)
     until("all workers have registered", lambda: len(cluster.workers()) == count)
     return measure_throughput(cluster, jobs) | measure_failover(cluster, count)
+
+
+def build_bench(what: str) -> Path:
+    """Builds the program that starts the workers or sends the submits."""
+    target = "bench --no-run -p node --bench workers" if what == "jobs" else "build --profile dist -p bench"
+    printed = run("cargo", *target.split(), "--locked", "--message-format=json-render-diagnostics", cwd=Path(__file__).parent)
+    programs = {one["target"]["name"]: one["executable"] for one in map(json.loads, printed.splitlines()) if one.get("executable")}
+    return Path(programs["workers" if what == "jobs" else "troupe-bench"])
 
 
 def main() -> None:
@@ -185,11 +194,12 @@ def main() -> None:
     args = parser.parse_args()
     os.environ.setdefault("TROUPE_WAIT_SECONDS", "300")
     args.out.mkdir(parents=True, exist_ok=True)
+    bench = build_bench(args.what)
     for count in args.workers:
         with Cluster(args.troupe.resolve(), Path(tempfile.mkdtemp(dir=args.out)).resolve()) as cluster:
             cluster.peers = [cluster.add_node(number, slots=0) for number in (1, 2, 3)]
             start_peers(cluster.peers)
-            figures = measure_jobs(cluster, count, args.jobs) if args.what == "jobs" else measure_submits(cluster, count)
+            figures = measure_jobs(cluster, bench, count, args.jobs) if args.what == "jobs" else measure_submits(cluster, bench, count)
         print(json.dumps({"workers": count} | {name: round(value, 2) for name, value in figures.items()}), flush=True)
 
 

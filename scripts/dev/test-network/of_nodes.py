@@ -34,10 +34,7 @@ def probe_as_fork(repo: Repository) -> tuple[str, Probes]:
 
 
 @case(DIRECT, PROXIED, LOOPBACK, core=PROXIED)
-def fork_reaches_no_private_address_except_in_an_older_edition(lab: Lab) -> None:
-    older = Repository(lab, job_with_shell("step"))
-    older.cli("edition upgrade REPO --to 0.4")
-    probe_as_fork(older)[1].expect_all_seen()
+def fork_reaches_no_private_address(lab: Lab) -> None:
     run, probes = probe_as_fork(Repository(lab, job_with_shell("step")))
     probes.expect_none_seen()
     expect_in(lab.cli(f"logs {run}"), f"refused {PRIVATE.name}:80", "private addresses")

@@ -134,9 +134,6 @@ spec:
             - { name: TROUPE_CLUSTER__ADVERTISE, value: "$(TROUPE_NODE__NAME).{{ $domain }}:7071" }
             - { name: TROUPE_CLUSTER__SEEDS, value: {{ toJson $seeds | quote }} }
             - { name: TROUPE_CLUSTER__BOOTSTRAP_EXPECT, value: {{ quote $peers.replicas }} }
-            {{- with .Values.edition }}
-            - { name: TROUPE_CLUSTER__EDITION, value: {{ quote . }} }
-            {{- end }}
             - { name: TROUPE_CLUSTER__CA, value: /etc/troupe/keys/ca.pem }
             - { name: TROUPE_CLUSTER__CA_KEY, value: /etc/troupe/keys/ca-key.pem }
             - { name: TROUPE_CLUSTER__CERT, value: "/run/troupe/$(TROUPE_NODE__NAME).pem" }

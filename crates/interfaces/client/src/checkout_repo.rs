@@ -77,7 +77,7 @@ pub async fn find(client: &Client, git: &Git) -> Result<CheckoutRepo, Failure> {
 }
 
 /// Takes what [`find_all`] has returned.
-pub fn choose(mut all: Vec<CheckoutRepo>) -> Result<CheckoutRepo, Failure> {
+fn choose(mut all: Vec<CheckoutRepo>) -> Result<CheckoutRepo, Failure> {
     let names = Vec::from_iter(all.iter().map(|repo| repo.name.as_str())).join(", ");
     if all.len() > 1 {
         all.retain(|repo| repo.remotes.iter().any(|remote| remote == "origin"));

@@ -26,7 +26,7 @@ impl ClusterOptions<'_> {
         login.client(self.ca)
     }
 
-    pub fn client_without_login(self) -> Result<Client, Failure> {
+    fn client_without_login(self) -> Result<Client, Failure> {
         Client::with_ca(self.addrs, self.token.unwrap_or_default(), self.ca)
     }
 

@@ -36,9 +36,6 @@ pub enum Command {
     Ca(AnyArguments),
     #[command(flatten)]
     Shared(super::Command),
-    /// Measure the cluster; this needs Linux.
-    #[command(hide = true)]
-    Bench(AnyArguments),
 }
 
 #[derive(Debug, clap::Args)]
@@ -67,7 +64,6 @@ async fn run(command: Command, options: ClusterOptions<'_>, json: bool) -> Resul
         Command::Config(_) => "`troupe config`",
         Command::Driver(_) => "`troupe driver`",
         Command::Ca(_) => "`troupe ca`",
-        Command::Bench(_) => "`troupe bench`",
     };
     Err(Failure::NeedsLinux { what })
 }

@@ -158,7 +158,6 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
         ca: files.ca,
         cert: files.cert,
         key: files.key,
-        edition: config.cluster.edition,
         ..config::Cluster::default()
     };
     config.secrets.key_file = key;

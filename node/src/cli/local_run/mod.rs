@@ -4,7 +4,6 @@
 //! secret masking behave as on a real node.
 
 pub(crate) mod abandoned;
-mod edition;
 pub(crate) mod git_server;
 mod leftovers;
 mod local_node;
@@ -14,7 +13,7 @@ mod trigger;
 use std::rc::Rc;
 
 use client::workflow_run::{Args, artifacts, follow, print_result, reduce_to_job, secrets, working_tree};
-use cluster_state::options::{APPROVE_FORKS, BUILDS_MERGE, DOCKER, REUSE_SETUP, ROOTLESS_DOCKER};
+use cluster_state::options::{APPROVE_FORKS, BUILDS_MERGE, DOCKER, REUSE_SETUP};
 use common::error::Cause;
 use domain::{DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
 use sha2::{Digest as _, Sha256};
@@ -22,7 +21,7 @@ use state_machine::Command;
 
 use super::interrupts::Interrupts;
 use super::lint;
-use super::{Client, Failure, output, plan};
+use super::{Failure, output, plan};
 use crate::config::Config;
 pub use abandoned::remove as remove_abandoned;
 use api::dto;
@@ -45,20 +44,13 @@ struct RunRequest {
     secrets: Vec<(String, String)>,
     variables: Vec<(String, String)>,
     has_rootful_engine: bool,
-    /// None follows the edition.
-    rootless_docker: Option<String>,
     /// Whether the checkout is the user's own.
     is_of_user: bool,
 }
 
 /// `bytes` is the workflow file, which has passed `lint`.
-pub async fn run(
-    client: impl FnOnce() -> Result<Client, Failure>,
-    args: Args,
-    bytes: &[u8],
-    json: bool,
-) -> Result<u8, Failure> {
-    let (request, mut config) = prepare(client, &args, bytes).await?;
+pub async fn run(args: Args, bytes: &[u8], json: bool) -> Result<u8, Failure> {
+    let (request, mut config) = prepare(&args, bytes).await?;
     let RunRequest { event, checkout, .. } = &request;
     output::notice(&format!("{} for {} of {}", checkout.workflow, event.kind.as_str(), event.git_ref));
     check_engine(&mut config).await?;
@@ -76,14 +68,10 @@ pub async fn run(
 }
 
 /// Validates the options and the workflow file before the node is started.
-async fn prepare(
-    client: impl FnOnce() -> Result<Client, Failure>,
-    args: &Args,
-    bytes: &[u8],
-) -> Result<(RunRequest, Config), Failure> {
+async fn prepare(args: &Args, bytes: &[u8]) -> Result<(RunRequest, Config), Failure> {
     let secrets = secrets::collect(&args.secret, args.secret_file.as_deref())?;
     secrets.iter().for_each(|(name, value)| client::secrets::warn_if_short(name, value));
-    let mut config = Config::load(args.config.as_deref())?;
+    let config = Config::load(args.config.as_deref())?;
     config.network.adopt()?;
     let checkout = Checkout::around(&args.file).await?;
     let model = workflow::read(bytes).0;
@@ -95,10 +83,6 @@ async fn prepare(
     lint::print_warnings(&args.file, bytes, &here);
     let replacement = reduce_to_job(args, bytes, model.as_ref(), &checkout)?;
 
-    // This must follow `adopt`, because the first client of a process fixes its network settings.
-    let defaults = edition::choose(args.edition, config.cluster.edition, client, &checkout).await;
-    config.cluster.edition = defaults.edition;
-
     let request = RunRequest {
         checkout,
         event,
@@ -106,7 +90,6 @@ async fn prepare(
         secrets,
         variables: args.var.clone(),
         has_rootful_engine: args.docker,
-        rootless_docker: defaults.rootless_docker,
         is_of_user: true,
     };
     Ok((request, config))
@@ -179,23 +162,14 @@ pub async fn start_text(node: &NodeHandle, workflow: &str) -> Result<(RunId, Git
         secrets: Vec::new(),
         variables: Vec::new(),
         has_rootful_engine: false,
-        rootless_docker: None,
         is_of_user: false,
     };
     Box::pin(start_run(node, request)).await
 }
 
 async fn start_run(node: &NodeHandle, request: RunRequest) -> Result<(RunId, GitServer), Failure> {
-    let RunRequest {
-        checkout,
-        event,
-        replacement,
-        secrets,
-        variables,
-        has_rootful_engine,
-        rootless_docker,
-        is_of_user,
-    } = request;
+    let RunRequest { checkout, event, replacement, secrets, variables, has_rootful_engine, is_of_user } =
+        request;
     let sources = working_tree::commit(&checkout, &node.sources, &event.git_ref, replacement).await?;
     let CommittedTree { dir, commit } = &sources;
     let event = trigger::with_commit(event, &checkout, commit, &checkout.message().await?);
@@ -212,9 +186,6 @@ async fn start_run(node: &NodeHandle, request: RunRequest) -> Result<(RunId, Git
     let mut options = dto::ChosenOptions::default();
     if has_rootful_engine {
         options.set(&DOCKER, true);
-    }
-    if let Some(runs) = rootless_docker {
-        options.set(&ROOTLESS_DOCKER, runs);
     }
     let body = dto::PutRepo {
         clone_url: git_server.url.clone(),

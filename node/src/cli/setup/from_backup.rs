@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use cluster_state::ClusterState;
-use domain::Edition;
 use job_context::job_secrets::stored_secrets;
 use secrets::Vault;
 
@@ -104,11 +103,6 @@ pub(super) async fn restore(
     file.write()?;
     let config = Config::load(Some(&args.config_path()))?;
     let vault = key.as_ref().map(|key| key.vault.clone()).unwrap_or_default();
-    if backup.state().edition() < Edition::V0_4 && config.backup == crate::config::Backup::default() {
-        output::notice(
-            "scheduled backups begin after `troupe edition upgrade`, or once backup.bucket is set",
-        );
-    }
     let choices = Choices { is_drill: wanted.drill, run_number_gap: wanted.run_number_gap };
     let plan = RestorePlan::new(backup, path, &config, &vault, choices).await?;
 

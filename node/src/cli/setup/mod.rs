@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use domain::{Edition, NodeName};
+use domain::NodeName;
 use raft_store::{ClusterKeys, JoinTicket};
 use serde_json::json;
 use transport::ca;
@@ -24,7 +24,7 @@ use super::join::{self, Error, file_error, write_atomically};
 use super::rejoin::{self, Settings};
 use super::saved_logins::{SavedLogin, SavedLogins};
 use super::{Client, Failure, input, local_token, output};
-use crate::config::{Backup, Config, Role, labels};
+use crate::config::{Config, Role, labels};
 use crate::server;
 use api::dto::{NewToken, TokenRight};
 use api::operations::tokens::CreateToken;
@@ -231,32 +231,18 @@ fn has_run(config: &Config) -> bool {
     config.node.data_dir.join("log").exists()
 }
 
-pub async fn init(
-    args: &Args,
-    edition: Option<Edition>,
-    restore: &RestoreArgs,
-    json: bool,
-) -> Result<(), Failure> {
+pub async fn init(args: &Args, restore: &RestoreArgs, json: bool) -> Result<(), Failure> {
     let restored = Box::pin(from_backup::restore(args, restore, json)).await?;
     let unfinished = args.dir.join(UNFINISHED_INIT);
     let config = match args.existing_config()? {
         Some(config) if restored.is_some() => config,
-        Some(config) if has_run(&config) || join::is_admitted(&config.node.data_dir)? => {
-            // A container repeats its command at every start, which is no reason to warn.
-            if edition.is_some() && edition != config.cluster.edition {
-                output::warn(["--edition is ignored for a node that exists; see `troupe edition`"]);
-            }
-            args.keep(config)
-        }
+        Some(config) if has_run(&config) || join::is_admitted(&config.node.data_dir)? => args.keep(config),
         existing => {
             if !unfinished.exists() {
                 // Whoever joins would get the keys of another cluster.
                 args.ensure_no_keys(existing.as_ref())?;
             }
-            let mut config = args.write_config(&machine::ELSEWHERE, false, Settings::Own).await?;
-            if let Some(edition) = edition {
-                config = write_edition(args, edition)?;
-            }
+            let config = args.write_config(&machine::ELSEWHERE, false, Settings::Own).await?;
             write_atomically(&unfinished, "", 0o600)?;
             create_keys(&config)?;
             config
@@ -268,20 +254,6 @@ pub async fn init(
         report(args, &config, &tokens, restored, json)
     })
     .await
-}
-
-/// Returns the changed configuration.
-fn write_edition(args: &Args, edition: Edition) -> Result<Config, Failure> {
-    let mut file = ConfigFile::read(&args.config_path())?;
-    file.set("cluster.edition", edition.as_str());
-    file.write()?;
-
-    let config = Config::load(Some(&args.config_path()))?;
-    if config.cluster.edition != Some(edition) {
-        let why = "the variable TROUPE_CLUSTER__EDITION says otherwise; give only one of them";
-        return Err(Problem::invalid("--edition", why).into());
-    }
-    Ok(config)
 }
 
 /// `driver` is empty for a node whose jobs run in containers.
@@ -428,13 +400,9 @@ fn report(
     text.lines().try_for_each(output::print)
 }
 
-fn what_to_keep(args: &Args, Config { node, cluster, secrets, backup, .. }: &Config) -> String {
-    let has_no_schedule =
-        cluster.edition.is_some_and(|edition| edition < Edition::V0_4) && *backup == Backup::default();
+fn what_to_keep(args: &Args, Config { node, secrets, backup, .. }: &Config) -> String {
     let backups = match (backup.interval_seconds, backup.bucket.as_str()) {
-        (seconds, _) if seconds == 0 || has_no_schedule => {
-            "No backups are scheduled; take them with `troupe cluster backup FILE`.".to_owned()
-        }
+        (0, _) => "No backups are scheduled; take them with `troupe cluster backup FILE`.".to_owned(),
         (_, "") => format!(
             "The folder for scheduled backups is {} on each peer. Set backup.bucket to keep them elsewhere too.",
             node.data_dir.join("backups").display()

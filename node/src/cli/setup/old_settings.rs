@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, Retention};
 use domain::settings::{self, Value};
 
 use super::config_file::ConfigFile;
@@ -17,14 +17,14 @@ pub struct SourceBucket<'a> {
 /// Leaves alone what an administrator has set, and what needs files or credentials that no backup holds.
 pub fn suggest(file: &mut ConfigFile, state: &ClusterState, source: Option<&SourceBucket<'_>>) {
     let defaults = Config::default();
-    let mut announced = state.with_default_retention(defaults.shared_settings());
+    let mut announced = Retention::fill_in(defaults.shared_settings());
     // With another time for runs, the default of logs and artifacts is another too.
     let run_hours = &settings::RETENTION_HOURS.name.into();
     if let Some(own) = state.settings.get(run_hours).filter(|own| announced.get(run_hours) != Some(*own)) {
         let mut chosen = defaults.shared_settings();
         let default = announced[run_hours].clone();
         chosen.insert(run_hours.clone(), own.clone());
-        announced = state.with_default_retention(chosen);
+        announced = Retention::fill_in(chosen);
         announced.insert(run_hours.clone(), default);
     }
     let defaults = toml::Table::try_from(defaults).unwrap_or_default();

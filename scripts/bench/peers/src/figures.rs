@@ -1,4 +1,4 @@
-//! The figures of a stage, with the same names as in `troupe bench submit --json`.
+//! The figures of a stage, with the same names as in `troupe-bench submit --json`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

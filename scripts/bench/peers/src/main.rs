@@ -1,5 +1,5 @@
 //! Closed-loop clients of etcd, RabbitMQ and NATS JetStream. Each client sends its next record as soon as the
-//! previous one is acknowledged. Prints figures in the format of `troupe bench submit --json`, so that one
+//! previous one is acknowledged. Prints figures in the format of `troupe-bench submit --json`, so that one
 //! script can show both.
 
 mod etcd;
@@ -10,7 +10,7 @@ mod stage;
 
 use clap::{Parser, ValueEnum};
 
-/// Size of each record in bytes, as in `troupe bench submit`.
+/// Size of each record in bytes, as in `troupe-bench submit`.
 const RECORD_BYTES: usize = 512;
 
 /// The system to measure.

@@ -23,12 +23,7 @@ pub trait Host {
     async fn create_token(peer: &LocalPeerArgs, request: &NewToken) -> Result<CreatedToken, Failure>;
 
     /// For `troupe workflow run` without --cluster.
-    async fn run_workflow(
-        client: impl FnOnce() -> Result<Client, Failure>,
-        args: workflow_run::Args,
-        workflow: &[u8],
-        json: bool,
-    ) -> Result<u8, Failure>;
+    async fn run_workflow(args: workflow_run::Args, workflow: &[u8], json: bool) -> Result<u8, Failure>;
 
     /// For `troupe cluster backup`.
     async fn back_up(client: &Client, args: &BackupArgs, json: bool) -> Result<u8, Failure>;
@@ -58,12 +53,7 @@ impl Host for WithoutNode {
         Err(Failure::NeedsLinux { what: "`troupe token create --local`" })
     }
 
-    async fn run_workflow(
-        _: impl FnOnce() -> Result<Client, Failure>,
-        _: workflow_run::Args,
-        _: &[u8],
-        _: bool,
-    ) -> Result<u8, Failure> {
+    async fn run_workflow(_: workflow_run::Args, _: &[u8], _: bool) -> Result<u8, Failure> {
         Err(Failure::NeedsLinux { what: "`troupe workflow run` without --cluster" })
     }
 

@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 use domain::RepoName;
 
 use crate::git::{self, Git};
-use crate::{Client, Failure, checkout_repo, paths};
-use api_model::dto::RepoView;
-use api_model::operations::repos::GetRepo;
+use crate::paths;
 
 /// Directories that may hold workflow files. A node reads only the first one that exists.
 pub(crate) const WORKFLOW_DIRECTORIES: [&str; 4] =
@@ -59,17 +57,6 @@ pub struct Checkout {
 }
 
 impl Checkout {
-    /// Returns None if no remote of the checkout is registered in the cluster.
-    pub async fn find_registered_repo(&self, client: &Client) -> Result<Option<RepoView>, Failure> {
-        let all = checkout_repo::find_all(client, &Git::in_dir(&self.top)).await?;
-        if all.is_empty() {
-            return Ok(None);
-        }
-
-        let repo = checkout_repo::choose(all)?.name;
-        client.get(&GetRepo { repo }).await.map(Some)
-    }
-
     /// Makes a new checkout whose only file is this workflow.
     pub async fn create(top: &Path, workflow: &str) -> Result<Self, Error> {
         let folder = top.join(WORKFLOW_DIRECTORIES[0]);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use domain::NewRun;
 
 use super::disk::RECORD_BYTES;
-use crate::cli::Failure;
 use api::dto::Submit;
+use client::Failure;
 
 #[derive(Debug, Clone)]
 pub struct Workload {
@@ -35,7 +35,7 @@ impl Workload {
     pub fn new() -> Result<Self, Failure> {
         let prefix = format!("bench-{:016x}", rand::random::<u64>());
         let mut job = Submit {
-            name: "troupe bench".to_owned(),
+            name: "troupe-bench".to_owned(),
             image: String::new(),
             script: "true #".to_owned(),
             env: BTreeMap::new(),

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use node::internals::bench_rounds::{Measurements, split_into_rounds};
+use bench::rounds::{Measurements, split_into_rounds};
 
 #[test]
 fn rounds_are_even_and_make_up_the_whole() {

@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::submitter::Submitter;
 use super::workload::KeyedSubmit;
-use crate::cli::Failure;
-use crate::cli::event_stream::{ReconnectPolicy, Retries};
 use api::{Code, Problem};
+use client::Failure;
+use client::event_stream::{ReconnectPolicy, Retries};
 
 /// Number of concurrent cancel requests over HTTP. Stays far below a node's connection limit.
 const CONCURRENT_CANCELS: usize = 64;

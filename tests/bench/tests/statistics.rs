@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node::internals::bench_statistics::{Latencies, Summary, format_figure, per_second, percentile, ratio};
+use bench::statistics::{Latencies, Summary, format_figure, per_second, percentile, ratio};
 
 #[test]
 fn percentiles_are_values_that_were_measured() {

@@ -1,4 +1,4 @@
-//! `troupe bench submit`: measures stages of submits. Each stage has an fdatasync baseline before and after
+//! `troupe-bench submit`: measures stages of submits. Each stage has an fdatasync baseline before and after
 //! it, and its runs are cancelled at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,13 +11,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::cleanup::{self, CleanupReport};
 use super::disk::{DiskBaseline, DiskProbe, RECORD_BYTES};
+use super::error::Error;
 use super::load::{self, Stage, StageResult};
 use super::options::{NumberList, parse_list};
 use super::scrape;
 use super::statistics::{Summary, format_figure, per_second, ratio};
 use super::submitter::{Links, Submitter};
 use super::workload::Workload;
-use crate::cli::{Client, Failure, output, table};
+use client::{Client, Failure, output, table};
 
 const MAX_CLIENTS: usize = 4096;
 /// How long the fdatasync baseline is measured, both before and after each stage.
@@ -98,10 +99,7 @@ struct NodeMetrics {
 pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let max = args.clients.0.iter().max().copied().unwrap_or_default();
     raise_open_file_limit(max as u64 + RESERVED_FILES)?;
-    let disk = args
-        .disk
-        .canonicalize()
-        .map_err(|source| Failure::DiskBenchmark { dir: args.disk.clone(), source })?;
+    let disk = args.disk.canonicalize().map_err(|source| Error::Disk { dir: args.disk.clone(), source })?;
     let work = Workload::new()?;
     let submitter = match &args.links {
         Some(links) => Submitter::Links(links.open(client.token())?),
@@ -188,7 +186,7 @@ fn raise_open_file_limit(wanted: u64) -> Result<(), Failure> {
     if enough(limit.maximum) && setrlimit(Resource::Nofile, raised).is_ok() {
         return Ok(());
     }
-    Err(Failure::OpenFileLimit { wanted, allowed: limit.maximum.unwrap_or(u64::MAX) })
+    Err(Error::OpenFileLimit { wanted, allowed: limit.maximum.unwrap_or(u64::MAX) }.into())
 }
 
 fn cpu_time() -> Duration {

@@ -11,13 +11,14 @@ use sha2::{Digest, Sha256};
 use state_machine::Command;
 
 use super::connection::Connection;
+use super::error::Error;
 use super::workload::KeyedSubmit;
-use crate::cli::{Client, Failure, NodeFailure};
 use api::dto::CreatedRun;
 use api::operations::probes::Health;
 use api::operations::runs::{CancelRun, SubmitRun};
 use api::{Code, Problem};
 use client::api_client::ApiRequest;
+use client::{Client, Failure};
 
 /// Delay after a refused submit, unless the response has a `Retry-After` header.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -52,8 +53,7 @@ impl Links {
         let ca = self.ca.clone();
         let cert = self.cert.clone();
         let key = self.key.clone();
-        let identity =
-            transport::Identity::load(transport::Files { ca, cert, key }).map_err(NodeFailure::from)?;
+        let identity = transport::Identity::load(transport::Files { ca, cert, key }).map_err(Error::from)?;
         let dialer = transport::Dialer::new(identity);
         let options = raft_store::ClientOptions {
             transport: std::sync::Arc::new(dialer),

@@ -1,33 +1,73 @@
-//! `troupe bench`: its figures are consistent, and it leaves nothing behind. Speed itself is not tested.
+//! `troupe-bench`: its figures are consistent, and it leaves nothing behind. Speed itself is not tested.
 
-use node::config::Config;
+use std::process::Output;
+
 use serde_json::{Value, json};
+use testbed::cluster::{Cluster, Plan};
+use testbed::node::Node;
 
-use crate::cli_support::{Done, StandIn, bytes, troupe};
-use crate::support::Alone;
-
-/// A node, a token for the bench, and a directory for measuring the disk.
+/// A cluster of one node, a token for the bench, and a directory for measuring the disk.
 struct Bench {
-    node: Alone,
+    cluster: Cluster,
     token: String,
     dir: tempfile::TempDir,
 }
 
+/// How the program has ended.
+struct Done {
+    code: i32,
+    stdout: Vec<u8>,
+    stderr: String,
+}
+
+impl Done {
+    fn json(&self) -> Value {
+        serde_json::from_slice(&self.stdout).unwrap()
+    }
+}
+
 impl Bench {
-    async fn with(change: impl FnOnce(&mut Config)) -> Self {
-        let node = Alone::with(change).await;
-        let (_, made) = node.post("/v1/tokens", json!({ "name": "bench", "right": "submit" })).await;
-        let token = made["token"].as_str().unwrap().to_owned();
-        Self { node, token, dir: tempfile::tempdir().unwrap() }
+    /// `settings` are further lines of the node's configuration.
+    async fn start(settings: &str) -> Self {
+        let plan = Plan {
+            node: ", cpu_millis = 4000, memory_mib = 4096".to_owned(),
+            propose_timeout_ms: None,
+            more: settings.to_owned(),
+            ..Plan::fake(1)
+        };
+        let cluster = Cluster::start_with(&plan).await;
+        let token = cluster.nodes[0].new_token("submit").await;
+        Self { cluster, token, dir: tempfile::tempdir().unwrap() }
     }
 
-    async fn troupe(&self, args: &[&str]) -> Done {
-        troupe(&[&self.node.url("")], &self.token, args).await
+    fn node(&self) -> &Node {
+        &self.cluster.nodes[0]
+    }
+
+    async fn run(&self, args: &[&str]) -> Done {
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_troupe-bench"));
+        command.args(args).env("TROUPE_ADDR", self.node().url()).env("TROUPE_TOKEN", &self.token);
+
+        let Output { status, stdout, stderr } = command.output().await.unwrap();
+        Done { code: status.code().unwrap(), stdout, stderr: String::from_utf8(stderr).unwrap() }
+    }
+
+    /// Returns the options for the cluster port, with a certificate of the bench's own.
+    fn links(&self) -> Vec<String> {
+        let home = self.cluster.dir.path();
+        let name = "bench".parse().unwrap();
+        let files = transport::ca::issue(&home.join("ca"), &home.join("bench"), &name, 1).unwrap();
+        vec![
+            format!("--nodes={}:7071", self.node().address),
+            format!("--ca={}", files.ca.display()),
+            format!("--cert={}", files.cert.display()),
+            format!("--key={}", files.key.display()),
+        ]
     }
 
     async fn submit(&self, args: &[&str]) -> Done {
         let disk = ["--disk", self.dir.path().to_str().unwrap()];
-        self.troupe(&[&["--json", "bench", "submit"], &disk[..], args].concat()).await
+        self.run(&[&["--json", "submit"], &disk[..], args].concat()).await
     }
 
     async fn submit_over_http(&self, args: &[&str]) -> Done {
@@ -36,12 +76,12 @@ impl Bench {
 
     /// Number of runs that have not ended.
     async fn open(&self) -> usize {
-        self.node.get("/v1/runs?outcome=open").await.1["items"].as_array().unwrap().len()
+        self.node().get("/v1/runs?outcome=open").await["items"].as_array().unwrap().len()
     }
 
     /// Number of cancelled runs among the newest 500.
     async fn cancelled(&self) -> usize {
-        self.node.get("/v1/runs?outcome=cancelled&limit=500").await.1["items"].as_array().unwrap().len()
+        self.node().get("/v1/runs?outcome=cancelled&limit=500").await["items"].as_array().unwrap().len()
     }
 }
 
@@ -51,16 +91,8 @@ fn number(value: &Value) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn figures_of_submits_add_up_and_nothing_stays_queued() {
-    let bench = Bench::with(|_| {}).await;
-    let metrics = StandIn::start(|_, nth| {
-        let text = format!(
-            "# TYPE synced_seconds histogram\nsynced_seconds_bucket{{le=\"0.5\"}} {nth}\n\
-            synced_seconds_sum {nth}\nsynced_seconds_count {nth}\n"
-        );
-        bytes(text.as_bytes())
-    })
-    .await;
-    let scraped = format!("{}/metrics", metrics.addr);
+    let bench = Bench::start("").await;
+    let scraped = format!("http://{}/metrics", bench.node().metrics());
     // The time limit does not matter here: a stage ends when it has made its submits.
     let args = ["--clients", "1,4", "--seconds", "300", "--max", "40", "--metrics", &scraped];
     let done = bench.submit_over_http(&args).await;
@@ -85,31 +117,28 @@ async fn figures_of_submits_add_up_and_nothing_stays_queued() {
         let ratio = number(&stage["latency_over_fdatasync"]) * number(&disk["latency"]["p50_ms"]);
         assert!((ratio - order[0]).abs() < 1e-6 * order[0], "{stage}");
         assert_eq!((&stage["withdrawn"]["cancelled"], &stage["withdrawn"]["left"]), (&json!(40), &json!(0)));
-        let change = json!({ "series": "synced_seconds", "count": 1.0, "mean": 1.0, "p50_at_most": 0.5,
-            "p99_at_most": 0.5 });
-        assert_eq!(stage["nodes"], json!([{ "metrics": scraped, "changes": [change] }]));
+        assert_eq!(stage["nodes"][0]["metrics"], scraped);
+        assert_ne!(stage["nodes"][0]["changes"], json!([]));
     }
     assert_eq!((bench.open().await, bench.cancelled().await), (0, 80));
     // The file for measuring the disk is gone, too.
     assert_eq!(bench.dir.path().read_dir().unwrap().count(), 0);
-    bench.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_share_connections_over_http2() {
-    let bench = Bench::with(|_| {}).await;
+    let bench = Bench::start("").await;
     let done =
         bench.submit_over_http(&["--http2", "--clients", "20", "--seconds", "300", "--max", "40"]).await;
     assert_eq!(done.code, 0, "{}", done.stderr);
     assert_eq!(done.json()["through"], "http2");
     assert_eq!((bench.open().await, bench.cancelled().await), (0, 40));
-    bench.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn submits_over_links_are_runs_like_others_and_nothing_stays_queued() {
-    let bench = Bench::with(|_| {}).await;
-    let links = bench.node.links();
+    let bench = Bench::start("").await;
+    let links = bench.links();
     let mut args: Vec<&str> = links.iter().map(String::as_str).collect();
     args.extend(["--clients", "1,8", "--seconds", "300", "--max", "40"]);
     let done = bench.submit(&args).await;
@@ -121,16 +150,12 @@ async fn submits_over_links_are_runs_like_others_and_nothing_stays_queued() {
         assert_eq!(stage["latency"]["count"], 40);
         assert_eq!((&stage["withdrawn"]["cancelled"], &stage["withdrawn"]["left"]), (&json!(40), &json!(0)));
     }
-    // Each specification is as long as the records written to measure the disk.
-    let specs: Vec<usize> = bench.node.store().state().specs.iter().map(|(_, spec)| spec.0.len()).collect();
-    assert_eq!(specs, [512; 80]);
     assert_eq!((bench.open().await, bench.cancelled().await), (0, 80));
-    bench.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_is_counted_and_what_was_accepted_is_withdrawn() {
-    let bench = Bench::with(|config| config.queue.max_open_jobs = 5).await;
+    let bench = Bench::start("queue.max_open_jobs = 5\n").await;
     let done = bench.submit_over_http(&["--clients", "4", "--seconds", "3", "--max", "9"]).await;
     assert_eq!(done.code, 1, "{}", done.stderr);
     let stage = &done.json()["stages"][0];
@@ -139,46 +164,43 @@ async fn a_full_queue_is_counted_and_what_was_accepted_is_withdrawn() {
     assert_eq!(stage["submits"].as_u64().unwrap(), 5 + refused);
     assert_eq!(stage["latency"]["count"], 5, "what was refused has no latency");
     assert_eq!((bench.open().await, bench.cancelled().await), (0, 5));
-    bench.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_options_are_refused() {
-    let bench = Bench::with(|_| {}).await;
+    let bench = Bench::start("").await;
     for (args, code) in [
-        (vec!["bench", "submit", "--http", "--clients", "4097"], 2),
-        (vec!["bench", "submit", "--http", "--seconds", "0"], 2),
-        (vec!["bench", "submit", "--http", "--disk", "/nowhere/at/all"], 2),
+        (vec!["submit", "--http", "--clients", "4097"], 2),
+        (vec!["submit", "--http", "--seconds", "0"], 2),
+        (vec!["submit", "--http", "--disk", "/nowhere/at/all"], 2),
         // Neither --http nor --nodes, both of them, and --nodes without its other options.
-        (vec!["bench", "submit"], 2),
-        (vec!["bench", "submit", "--http", "--nodes", "x:1", "--ca", "x", "--cert", "x", "--key", "x"], 2),
-        (vec!["bench", "submit", "--nodes", "x:1"], 2),
-        (vec!["bench", "submit", "--nodes", "x:1", "--ca", "/no", "--cert", "/no", "--key", "/no"], 6),
-        (vec!["bench", "jobs"], 2),
-        (vec!["bench", "jobs", "--image", "x", "--at-once", "65"], 2),
-        (vec!["bench", "jobs", "--image", "x", "--docker", "/nowhere/docker"], 1),
+        (vec!["submit"], 2),
+        (vec!["submit", "--http", "--nodes", "x:1", "--ca", "x", "--cert", "x", "--key", "x"], 2),
+        (vec!["submit", "--nodes", "x:1"], 2),
+        (vec!["submit", "--nodes", "x:1", "--ca", "/no", "--cert", "/no", "--key", "/no"], 6),
+        (vec!["jobs"], 2),
+        (vec!["jobs", "--image", "x", "--at-once", "65"], 2),
+        (vec!["jobs", "--image", "x", "--docker", "/nowhere/docker"], 1),
     ] {
-        let done = bench.troupe(&args).await;
+        let done = bench.run(&args).await;
         assert_eq!(done.code, code, "{args:?}: {}", done.stderr);
     }
     assert_eq!(bench.open().await, 0);
-    bench.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_command_to_stop_the_leader_is_reported_and_nothing_stays_queued() {
-    let bench = Bench::with(|_| {}).await;
-    let links = bench.node.links();
+    let bench = Bench::start("").await;
+    let links = bench.links();
     let disk = bench.dir.path().to_str().unwrap();
-    let mut args = vec!["bench", "failover", "--disk", disk, "--end"];
-    args.push("test \"$TROUPE_LEADER\" = alone && exit 7");
+    let mut args = vec!["failover", "--disk", disk, "--end"];
+    args.push("test \"$TROUPE_LEADER\" = node-1 && exit 7");
     args.extend(links.iter().map(String::as_str));
-    let done = bench.troupe(&args).await;
+    let done = bench.run(&args).await;
     assert_eq!(done.code, 1, "{}", done.stderr);
     assert!(done.stderr.contains("ended with exit status: 7"), "{}", done.stderr);
     assert_eq!(bench.open().await, 0);
     assert!(bench.cancelled().await > 0);
-    bench.node.stop().await;
 }
 
 /// A fake docker command: the second call fails, and every call checks its arguments.
@@ -189,14 +211,13 @@ const DOCKER: &str = "#!/bin/sh\ncd \"$(dirname \"$0\")\" || exit 9\n[ \"$*\" = 
 async fn failures_of_docker_are_counted_and_reported() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let bench = Bench::with(|config| config.node.slots = 2).await;
+    let bench = Bench::start("").await;
     let docker = bench.dir.path().join("docker");
     std::fs::write(&docker, DOCKER).unwrap();
     std::fs::set_permissions(&docker, std::fs::Permissions::from_mode(0o755)).unwrap();
     let docker = docker.to_str().unwrap();
-    let args =
-        ["--json", "bench", "jobs", "--image", "some/image", "--docker", docker, "--cpu-millis", "100"];
-    let done = bench.troupe(&[&args[..], &["--at-once", "2", "--jobs", "5", "--rounds", "2"]].concat()).await;
+    let args = ["--json", "jobs", "--image", "some/image", "--docker", docker, "--cpu-millis", "100"];
+    let done = bench.run(&[&args[..], &["--at-once", "2", "--jobs", "5", "--rounds", "2"]].concat()).await;
     assert_eq!(done.code, 1, "{}", done.stderr);
     let report = done.json();
     assert_eq!(report["room"], 2);
@@ -213,5 +234,4 @@ async fn failures_of_docker_are_counted_and_reported() {
         assert_eq!(phase["latency"]["count"], 5, "{phase}");
     }
     assert_eq!(bench.open().await, 0);
-    bench.node.stop().await;
 }

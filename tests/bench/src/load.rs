@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::statistics::Latencies;
 use super::submitter::{ConnectedSubmitter, SubmitError, Submitter};
 use super::workload::{KeyedSubmit, Workload};
-use crate::cli::Failure;
+use client::Failure;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Stage {

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use domain::{JobId, RunId};
 
-use crate::cli::event_stream::ReconnectPolicy;
-use crate::cli::run_stream::RunStream;
+use client::event_stream::ReconnectPolicy;
+use client::run_stream::RunStream;
 
-use crate::cli::target::select_attempt;
-use crate::cli::{Client, Failure, times};
 use api::dto::{AttemptView, JobView, Submit};
 use api::operations::jobs::GetAttempt;
 use api::operations::runs::SubmitRun;
+use client::target::select_attempt;
+use client::{Client, Failure, times};
 
 /// The phases of a job in chronological order, as the report labels them.
 pub const PHASE_NAMES: [&str; 7] = [

@@ -16,10 +16,10 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::workload::KeyedSubmit;
-use crate::cli::Client;
 use api::Operation;
 use api::operations::probes::Health;
 use api::operations::runs::SubmitRun;
+use client::Client;
 
 /// Time limit for a request, including a new connection if it needs one.
 const TIMEOUT: Duration = Duration::from_secs(45);

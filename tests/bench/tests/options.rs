@@ -1,6 +1,6 @@
 //! The options of `troupe bench` that are lists of numbers.
 
-use node::internals::bench_options::{MAX_STAGES, NumberList, parse_list};
+use bench::options::{MAX_STAGES, NumberList, parse_list};
 
 #[test]
 fn lists_are_within_bounds() {

@@ -1,6 +1,6 @@
 //! The differences between two scrapes of metrics.
 
-use node::internals::bench_scrape::{MetricChange, Samples};
+use bench::scrape::{MetricChange, Samples};
 
 const BEFORE: &str = "# HELP a_seconds x\n# TYPE a_seconds histogram\na_seconds_bucket{le=\"0.1\"} 1\n\
     a_seconds_bucket{le=\"1\"} 1\na_seconds_bucket{le=\"+Inf\"} 1\na_seconds_sum 0.05\na_seconds_count 1\n\

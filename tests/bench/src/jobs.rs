@@ -1,4 +1,4 @@
-//! `troupe bench jobs`: compares whole jobs with `docker run --rm IMAGE true`, in alternating rounds.
+//! `troupe-bench jobs`: compares whole jobs with `docker run --rm IMAGE true`, in alternating rounds.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use super::docker;
+use super::error::Error;
 use super::options::{NumberList, parse_list};
 use super::phases::{self, TimedJob};
 use super::rounds::{Measurements, split_into_rounds};
 use super::statistics::{Latencies, Summary, format_figure, per_second, ratio};
-use crate::cli::{Client, Failure, output, table};
 use api::dto::{NodeView, Submit};
 use api::operations::nodes::ListNodes;
+use client::{Client, Failure, output, table};
 
 const MAX_AT_ONCE: usize = 64;
 /// Maximum number of failure reasons to print. Further failures are only counted.
@@ -96,7 +97,7 @@ struct Phase {
 /// Runs all stages and prints the report. Returns exit code 1 if a job failed or the user interrupted.
 pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let work = Submit {
-        name: "troupe bench jobs".to_owned(),
+        name: "troupe-bench jobs".to_owned(),
         image: args.image.clone(),
         script: "true".to_owned(),
         env: std::collections::BTreeMap::new(),
@@ -119,8 +120,8 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
     // Warm up with one untimed docker run and one untimed job, to pull the image and fill caches.
     docker::run(&args.docker, &args.image)
         .await
-        .map_err(|why| Failure::WarmUpFailed { kind: "docker run", why })?;
-    phases::run(client, &work).await.map_err(|why| Failure::WarmUpFailed { kind: "job", why })?;
+        .map_err(|why| Error::WarmUpFailed { kind: "docker run", why })?;
+    phases::run(client, &work).await.map_err(|why| Error::WarmUpFailed { kind: "job", why })?;
     for at_once in &args.at_once.0 {
         if stop.is_cancelled() {
             break;

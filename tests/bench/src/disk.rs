@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::error::Error;
 use super::statistics::{Latencies, Summary, per_second};
-use crate::cli::Failure;
+use client::Failure;
 
 /// Record size in bytes, about the size of a Raft entry that holds a small job.
 pub const RECORD_BYTES: usize = 512;
@@ -34,7 +35,7 @@ impl DiskProbe {
         let folder = dir.to_owned();
         let measured = tokio::task::spawn_blocking(move || append_records(&folder, length)).await;
         let measured = measured.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        let one = measured.map_err(|source| Failure::DiskBenchmark { dir: dir.to_owned(), source })?;
+        let one = measured.map_err(|source| Error::Disk { dir: dir.to_owned(), source })?;
         self.latencies.merge(one.latencies);
         self.elapsed += one.elapsed;
         Ok(())

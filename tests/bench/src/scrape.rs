@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::{Client, Failure};
 use client::api_client::ApiRequest;
+use client::{Client, Failure};
 
 /// The result of scraping one node's metrics once.
 #[derive(Debug, Clone, Default, PartialEq)]

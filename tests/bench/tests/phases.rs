@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::dto::{AttemptView, JobView, StepView};
-use node::internals::bench_phases::{TimedJob, durations};
+use bench::phases::{TimedJob, durations};
 
 #[test]
 fn phases_follow_each_other_from_sent_to_seen() {

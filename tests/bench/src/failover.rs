@@ -1,4 +1,4 @@
-//! `troupe bench failover`: measures how long a cluster accepts no submits while the leader changes.
+//! `troupe-bench failover`: measures how long a cluster accepts no submits while the leader changes.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,10 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::cleanup::{self, CleanupReport};
 use super::disk::{DiskBaseline, DiskProbe};
+use super::error::Error;
 use super::statistics::{Latencies, Summary, format_figure, ratio};
 use super::submitter::{Links, Submitter};
 use super::workload::{KeyedSubmit, Workload};
-use crate::cli::{Client, Failure, output, table};
+use client::{Client, Failure, output, table};
 
 /// Timeout for electing a new leader, and for all nodes to recover between two trials.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -156,7 +157,7 @@ impl FailoverBench<'_> {
         };
         leader
             .map(|(term, name)| (name, term))
-            .ok_or(Failure::FailoverTimeout { what: "all nodes to have one leader" })
+            .ok_or_else(|| Error::FailoverTimeout { what: "all nodes to have one leader" }.into())
     }
 
     async fn submit_until_new_leader(
@@ -191,7 +192,7 @@ impl FailoverBench<'_> {
                 });
             }
         }
-        Err(Failure::FailoverTimeout { what: "another node to lead" })
+        Err(Error::FailoverTimeout { what: "another node to lead" }.into())
     }
 
     async fn submit(&self, log: &mut SubmitLog) -> Result<(), super::submitter::SubmitError> {
@@ -217,7 +218,7 @@ async fn run_hook(command: &str, leader: &str) -> Result<(), Failure> {
     if status.success() {
         return Ok(());
     }
-    Err(Failure::HookFailed { command: command.to_owned(), status: status.to_string() })
+    Err(Error::HookFailed { command: command.to_owned(), status: status.to_string() }.into())
 }
 
 fn print_report(report: &Report) -> Result<(), Failure> {

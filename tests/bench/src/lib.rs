@@ -1,29 +1,30 @@
-//! `troupe bench`: measures a running cluster against baselines taken on this machine in the same minute.
+//! `troupe-bench`: measures a running cluster against baselines taken on this machine in the same minute.
 //!
 //! Ratios are comparable between machines and absolute figures are not, so every figure is shown with its
 //! baseline. Failures are counted and printed, and are not part of any latency.
+//!
+//! It is a library only so that tests can use its parts.
 
 mod cleanup;
 mod connection;
 mod disk;
 mod docker;
+mod error;
 mod failover;
 mod jobs;
 mod load;
-pub(crate) mod options;
-pub(crate) mod phases;
-pub(crate) mod rounds;
-pub(crate) mod scrape;
-pub(crate) mod statistics;
+pub mod options;
+pub mod phases;
+pub mod rounds;
+pub mod scrape;
+pub mod statistics;
 mod submit;
 mod submitter;
-mod workers;
 mod workload;
 
 use clap::Subcommand;
+use client::{Client, Failure, output};
 use tokio_util::sync::CancellationToken;
-
-use super::{Client, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -33,8 +34,6 @@ pub enum Command {
     Jobs(jobs::Args),
     /// Measure how long no submit is accepted after the leader stops, against fdatasync on this machine.
     Failover(failover::Args),
-    /// Run many workers in this process until Ctrl-C; their jobs run on this machine, without containers.
-    Workers(workers::Args),
 }
 
 /// Runs a benchmark. Returns exit code 1 if a measured operation failed or the user interrupted.
@@ -42,7 +41,6 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Submit(args) => run_interruptible(|stop| submit::run(client, args, json, stop)).await,
         Command::Jobs(args) => run_interruptible(|stop| jobs::run(client, args, json, stop)).await,
-        Command::Workers(args) => run_interruptible(|stop| workers::run(client, args, stop)).await,
         Command::Failover(args) => run_interruptible(|stop| failover::run(client, args, json, stop)).await,
     }
 }

@@ -1,0 +1,10 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod options;
+mod phases;
+mod program;
+mod rounds;
+mod scrape;
+mod statistics;
