@@ -66,7 +66,7 @@ pub fn entry(term: u64, index: u64, salt: u64) -> EntryOf<TypeConfig> {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         }),
         _ => Command::from(state_machine::CreateToken {
             id: TokenId(u128::from(mixed)),

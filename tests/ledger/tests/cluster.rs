@@ -54,11 +54,11 @@ impl Cluster {
             cluster: domain::ClusterId(1),
             token: domain::TokenId(1),
             token_hash: [1; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         });
         let nodes = [(); 3].map(|()| cluster.start(cluster.new_disk()));
         cluster.apply(state_machine::RaiseRelease { to: domain::Release::current() });
-        let mut values = cluster.state().with_default_retention(Retention::default().to_values());
+        let mut values = Retention::fill_in(Retention::default().to_values());
         values.extend([settings::REPLICAS.with(2), settings::BUCKET.with(String::new())]);
         cluster.apply(state_machine::AnnounceSettings { node: nodes[0], values: Arc::new(values) });
         cluster.apply(state_machine::AdoptSettings { nodes: vec![nodes[0]] });

@@ -18,7 +18,7 @@ use cluster_state::ClusterState;
 use domain::limits::MAX_BATCH;
 use domain::{
     Allowance, AttemptId, BootId, Capacity, DeliveryId, Fence, Labels, Limits, NewJob, NodeContents, NodeId,
-    NodeProperties, Outcome, Policy, Release, Reply, RepoId, Requirements, Resources, Strategy, Timestamp,
+    NodeProperties, Outcome, Policy, Reply, RepoId, Requirements, Resources, Strategy, Timestamp,
 };
 use planner::Planner;
 use state_machine::{
@@ -41,7 +41,6 @@ enum Load {
     Mixed,
 }
 
-#[derive(Default)]
 struct Cluster {
     state: ClusterState,
     index: u64,
@@ -62,10 +61,7 @@ impl Cluster {
         let cpus = [8, 16, 32][number as usize % 3];
         let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 4096 };
         let capacity = Capacity { resources, slots: cpus as u16 / 2 };
-        self.apply(Command::RegisterNode(NodeRegistration {
-            capacity,
-            ..support::node_facts(number, "0.2.0")
-        }))?;
+        self.apply(Command::RegisterNode(NodeRegistration { capacity, ..support::node_facts(number) }))?;
         if load == Load::Plain {
             return Ok(());
         }
@@ -130,8 +126,7 @@ fn job(load: Load, run: u64, index: u64) -> Result<NewJob> {
 }
 
 fn measure(load: Load, jobs: u64, nodes: u64) -> Result {
-    let mut cluster = Cluster::default();
-    cluster.state.release = Release::SECOND;
+    let mut cluster = Cluster { state: support::Cluster::default().state, index: 0 };
     (1..=nodes).try_for_each(|number| cluster.add_node(load, number))?;
     cluster.add_repos()?;
     let first_run = if load == Load::Plain { STUCK_RUNS } else { 0 };

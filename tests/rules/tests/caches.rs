@@ -8,7 +8,7 @@ use crate::support::{Cluster, REPO, START, node_facts};
 /// Two nodes and a repository.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.register(node_facts(2, "0.1.0"));
+    cluster.register(node_facts(2));
     cluster
 }
 
@@ -54,7 +54,7 @@ fn cache_of_a_lost_node_can_be_replaced_and_returns_with_its_node() {
     assert_eq!(caches(&cluster), [("a", 1, 1, false), ("b", 1, 2, false)]);
     keep(&mut cluster, "a", 2);
     assert_eq!(caches(&cluster), [("a", 2, 4, true), ("b", 1, 2, false)]);
-    cluster.register(node_facts(1, "0.1.0"));
+    cluster.register(node_facts(1));
     keep(&mut cluster, "a", 1);
     assert_eq!(caches(&cluster), [("a", 2, 4, true), ("b", 1, 2, true)]);
 }

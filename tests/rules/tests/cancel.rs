@@ -198,14 +198,14 @@ fn jobs_from_decisions_count_towards_the_limits_of_the_run() {
     cluster.push(vec![run(1, vec![NewJob::named("a"), undecided("b"), undecided("c"), undecided("d")])]);
     cluster.finish(job(1, 0), Outcome::Succeeded);
     let large =
-        |byte: u8| vec![SpecBytes(vec![byte; limits::spec_bytes(domain::Release::FIRST) * 2 / 3].into())];
+        |byte: u8| vec![SpecBytes(vec![byte; limits::spec_bytes(domain::Release::current()) * 2 / 3].into())];
     let one = |specs| JobDecision::Become { jobs: vec![NewJob::named("x")], specs };
     decide(&mut cluster, job(1, 1), one(large(1)));
     decide(&mut cluster, job(1, 2), one(large(1)));
     decide(&mut cluster, job(1, 3), one(large(2)));
     assert_eq!(cluster.states(1)[1..], [Queued, Queued, Finished(Outcome::Failed)]);
     let reason = cluster.state.reasons.get(&job(1, 3)).map(|reason| reason.to_string()).unwrap_or_default();
-    assert!(reason.contains("the run's other jobs, the limit is 262144"), "{reason}");
+    assert!(reason.contains("the run's other jobs, the limit is 2097152"), "{reason}");
     let kept: Vec<_> = [1, 2].iter().filter_map(|index| cluster.state.specs.get(&job(1, *index))).collect();
     assert!(Arc::ptr_eq(&kept[0].0, &kept[1].0), "kept once");
 }

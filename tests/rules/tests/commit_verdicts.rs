@@ -5,24 +5,19 @@ use std::sync::Arc;
 use cluster_state::{COMBINED_STATUS, RECENT_COMMITS, RerunScope, VerdictGap};
 use domain::StatusResult::{Cancelled, Failed, Skipped, Succeeded, Unfinished};
 use domain::{
-    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, MoveFacts, MoveFinding,
-    NewJob, NewRun, Outcome, Release, Retry, RunId, Sealed, Shadow, SkipCause, SkippedWorkflow, StatusApi,
-    StatusResult,
+    ALL_WORKFLOWS, Coverage, Event, EventKind, ExpansionSummary, JobForm, MoveFacts, MoveFinding, NewJob,
+    NewRun, Outcome, Retry, RunId, Sealed, Shadow, SkipCause, SkippedWorkflow, StatusApi, StatusResult,
 };
 use state_machine::{
-    CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, RaiseRelease, ReportStatus, SetShadow,
-    SwitchEdition,
+    CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, ReportStatus, SetShadow,
 };
 
-use crate::support::{Cluster, MAIN, NODE, REPO, expanded, job, node_facts, push_to_main, rerun, run};
+use crate::support::{Cluster, MAIN, REPO, expanded, job, push_to_main, rerun, run};
 
 const PATH: &str = "ci.yml";
 
-fn cluster_of(edition: Edition) -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
+fn with_statuses() -> Cluster {
+    let mut cluster = Cluster::new();
     let api = StatusApi {
         forge: "gitea".to_owned(),
         api_url: "https://example.com".to_owned(),
@@ -94,8 +89,7 @@ fn send(cluster: &mut Cluster) -> Vec<String> {
 #[test]
 fn removed_failure_is_sent_and_stands_until_the_same_work_runs() {
     for removal in [Command::from(DeleteRun { run: RunId(1) }), ForgetRuns { runs: vec![RunId(1)] }.into()] {
-        let mut cluster = cluster_of(Edition::V0_5);
-        cluster.state.repos.update(&REPO, |repo| repo.checks.has_job_statuses = true);
+        let mut cluster = with_statuses();
         deliver(&mut cluster, pull_request("a", "main"), ci(1), complete());
         cluster.finish(job(1, 0), Outcome::Failed);
         cluster.done(removal);
@@ -111,18 +105,8 @@ fn removed_failure_is_sent_and_stands_until_the_same_work_runs() {
 }
 
 #[test]
-fn nothing_is_stored_before_all_nodes_can_read_it() {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.push(ci(1));
-    cluster.finish(job(1, 0), Outcome::Failed);
-    assert_eq!(result(&cluster, "c"), Failed);
-    cluster.done(DeleteRun { run: RunId(1) });
-    assert!(cluster.state.commits.is_empty() && cluster.state.commit_outbox.is_empty());
-}
-
-#[test]
 fn filtered_push_follows_the_last_result_of_its_branch() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, push("", "a"), ci(1), complete());
     deliver(&mut cluster, push("a", "b"), Vec::new(), ExpansionSummary::new(Coverage::NotBuilt));
     deliver(&mut cluster, push("b", "c"), Vec::new(), skipping(SkipCause::Disabled));
@@ -152,7 +136,7 @@ fn skipping_file(path: &str) -> ExpansionSummary {
 
 #[test]
 fn renamed_workflow_keeps_its_result() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, push("", "a"), ci(1), complete());
     cluster.finish(job(1, 0), Outcome::Failed);
     for (before, commit, path) in [("a", "b", "test.yml"), ("b", "c", "test.yml"), ("c", "d", "check.yml")] {
@@ -166,7 +150,7 @@ fn renamed_workflow_keeps_its_result() {
 
 #[test]
 fn new_workflow_takes_no_result_from_one_that_stays() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, push("", "a"), ci(1), complete());
     cluster.finish(job(1, 0), Outcome::Failed);
     deliver(&mut cluster, push("a", "b"), ci(2), skipping_file("docs.yml"));
@@ -176,7 +160,7 @@ fn new_workflow_takes_no_result_from_one_that_stays() {
 
 #[test]
 fn each_base_of_a_pull_request_needs_a_complete_expansion() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     let partial = || ExpansionSummary::new(Coverage::Partial);
     for (base, gap) in
         [("develop", VerdictGap::Awaited(EventKind::PullRequest)), ("main", VerdictGap::NewBase)]
@@ -191,7 +175,7 @@ fn each_base_of_a_pull_request_needs_a_complete_expansion() {
 
 #[test]
 fn only_a_complete_expansion_makes_up_for_a_dropped_one() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     let event = || pull_request("a", "main");
     let delivery = cluster.accept(200, event());
     cluster.done(CancelDelivery { delivery, sender: "ada".to_owned() });
@@ -206,7 +190,7 @@ fn only_a_complete_expansion_makes_up_for_a_dropped_one() {
 
 #[test]
 fn refused_combined_status_waits_for_a_better_token() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, push("", "a"), Vec::new(), complete());
     let (key, fence) =
         cluster.state.commit_outbox.first().map(|(key, notice)| (key.clone(), notice.fence)).unwrap();
@@ -224,7 +208,7 @@ fn error_run(id: u128) -> Vec<NewRun> {
 #[test]
 fn corrected_workflow_goes_on_from_before_its_errors() {
     for (outcome, carried) in [(Outcome::Succeeded, Succeeded), (Outcome::Failed, Failed)] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = with_statuses();
         deliver(&mut cluster, push("", "a"), ci(1), complete());
         cluster.finish(job(1, 0), outcome);
         deliver(&mut cluster, push("lost", "b"), error_run(2), skipping(SkipCause::Invalid));
@@ -239,7 +223,7 @@ fn corrected_workflow_goes_on_from_before_its_errors() {
 #[test]
 fn refused_run_and_renamed_invalid_file_keep_their_failure_and_get_no_wider_filter() {
     for (summary, next_path) in [(complete(), PATH), (skipping(SkipCause::Invalid), "new.yml")] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = with_statuses();
         deliver(&mut cluster, push("a", "b"), error_run(1), summary);
         assert!(!cluster.state.own_filter_bases(REPO, &push("b", "c")).contains_key(next_path));
         deliver(&mut cluster, push("b", "c"), Vec::new(), skipping_file(next_path));
@@ -249,15 +233,16 @@ fn refused_run_and_renamed_invalid_file_keep_their_failure_and_get_no_wider_filt
 
 #[test]
 fn old_commits_are_forgotten_before_failures_and_heads() {
-    let mut cluster = cluster_of(Edition::V0_4);
+    let mut cluster = with_statuses();
     let idle = Event { git_ref: "refs/heads/idle".to_owned(), ..push("base", "idle") };
     deliver(&mut cluster, idle, Vec::new(), complete());
     deliver(&mut cluster, push("base", "0"), ci(1), complete());
     cluster.finish(job(1, 0), Outcome::Failed);
     cluster.done(DeleteRun { run: RunId(1) });
-    assert!(send(&mut cluster).is_empty(), "this edition has no combined status");
+    assert_eq!(send(&mut cluster), ["0", "idle"]);
     for number in 0..RECENT_COMMITS + 10 {
         deliver(&mut cluster, push(&number.to_string(), &(number + 1).to_string()), Vec::new(), complete());
+        send(&mut cluster);
     }
     assert_eq!(cluster.state.commits.len(), RECENT_COMMITS + 3, "two heads and the failure stay");
     assert_eq!(["idle", "0", "1"].map(|commit| result(&cluster, commit)), [Skipped, Failed, Unfinished]);
@@ -265,30 +250,28 @@ fn old_commits_are_forgotten_before_failures_and_heads() {
 
 #[test]
 fn run_is_red_once_it_cannot_succeed() {
-    for (edition, shown) in [(Edition::V0_5, Failed), (Edition::V0_4, Unfinished)] {
-        let mut cluster = cluster_of(edition);
-        let form = JobForm::Group { fail_fast: false, max_parallel: 0 };
-        let jobs = vec![
-            NewJob { may_fail: true, form, ..NewJob::named("optional") },
-            NewJob { group: Some(0), ..NewJob::named("member") },
-            NewJob::named("lint"),
-            NewJob::named("test"),
-        ];
-        deliver(&mut cluster, push("", "a"), vec![run(1, jobs)], complete());
-        cluster.finish(job(1, 1), Outcome::Failed);
-        assert!(cluster.state.can_still_succeed(RunId(1)));
-        assert_eq!(result(&cluster, "a"), Unfinished);
-        cluster.finish(job(1, 2), Outcome::Failed);
-        assert!(!cluster.state.can_still_succeed(RunId(1)));
-        assert_eq!(cluster.state.commit_status(RunId(1), None).unwrap().result, shown);
-        cluster.finish(job(1, 3), Outcome::Succeeded);
-        assert_eq!(result(&cluster, "a"), Failed);
-    }
+    let mut cluster = with_statuses();
+    let form = JobForm::Group { fail_fast: false, max_parallel: 0 };
+    let jobs = vec![
+        NewJob { may_fail: true, form, ..NewJob::named("optional") },
+        NewJob { group: Some(0), ..NewJob::named("member") },
+        NewJob::named("lint"),
+        NewJob::named("test"),
+    ];
+    deliver(&mut cluster, push("", "a"), vec![run(1, jobs)], complete());
+    cluster.finish(job(1, 1), Outcome::Failed);
+    assert!(cluster.state.can_still_succeed(RunId(1)));
+    assert_eq!(result(&cluster, "a"), Unfinished);
+    cluster.finish(job(1, 2), Outcome::Failed);
+    assert!(!cluster.state.can_still_succeed(RunId(1)));
+    assert_eq!(cluster.state.commit_status(RunId(1), None).unwrap().result, Failed);
+    cluster.finish(job(1, 3), Outcome::Succeeded);
+    assert_eq!(result(&cluster, "a"), Failed);
 }
 
 #[test]
 fn run_is_not_red_while_a_retry_is_left() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     let retry = Retry { failed: true, backoff_seconds: 0, ..Retry::only_on_loss(2) };
     let jobs = vec![NewJob { retry, ..NewJob::named("lint") }, NewJob::named("test")];
     deliver(&mut cluster, push("", "a"), vec![run(1, jobs)], complete());
@@ -300,7 +283,7 @@ fn run_is_not_red_while_a_retry_is_left() {
 
 #[test]
 fn reopening_ends_the_wait_for_earlier_bases() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     for base in ["second", "main"] {
         deliver(&mut cluster, pull_request("a", base), Vec::new(), ExpansionSummary::new(Coverage::Partial));
     }
@@ -332,7 +315,7 @@ fn list_ref(cluster: &mut Cluster, git_ref: &str, to: Option<&str>) -> Vec<Strin
 
 #[test]
 fn pull_request_is_pending_once_its_base_is_gone() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     list_ref(&mut cluster, "refs/heads/stack", Some("s"));
     deliver(&mut cluster, opened(1, "stack"), Vec::new(), complete());
     for (head, shown) in [(None, Unfinished), (Some("s"), Skipped), (None, Unfinished)] {
@@ -349,7 +332,7 @@ fn failure_of_a_closed_pull_request_counts_until_another_runs_its_job() {
     let other_job = vec![NewRun { path: PATH.to_owned(), ..run(2, vec![NewJob::named("lint")]) }];
     let other_workflow = vec![NewRun { path: "other.yml".to_owned(), ..run(2, vec![NewJob::named("test")]) }];
     for (runs, shown) in [(ci(2), Succeeded), (other_job, Failed), (other_workflow, Failed)] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = with_statuses();
         deliver(&mut cluster, opened(1, "wrong"), ci(1), complete());
         cluster.finish(job(1, 0), Outcome::Failed);
         deliver(
@@ -373,7 +356,7 @@ fn failure_of_a_closed_pull_request_counts_until_another_runs_its_job() {
 #[test]
 fn declined_tags_do_not_count_beside_another_push() {
     for (is_approved, shown) in [(false, Succeeded), (true, Cancelled)] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = with_statuses();
         for id in [1, 2] {
             let mut tag = Event { git_ref: format!("refs/tags/v{id}"), ..push("", "a") };
             tag.mark_as_among_many_tags();
@@ -394,7 +377,7 @@ fn declined_tags_do_not_count_beside_another_push() {
 
 #[test]
 fn each_target_event_counts_before_it_is_expanded() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     let mut target = Event::new(EventKind::PullRequestTarget);
     target.set_pull_request_head("a");
     let resolved = Event { git_ref: MAIN.to_owned(), commit: "base".to_owned(), ..target.clone() };
@@ -413,7 +396,7 @@ fn each_target_event_counts_before_it_is_expanded() {
 
 #[test]
 fn push_of_a_merge_queue_waits_for_its_group() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     let queued = Event { git_ref: "refs/heads/gh-readonly-queue/main/pr-1".to_owned(), ..push("", "a") };
     let summary = ExpansionSummary { awaited: vec![EventKind::MergeGroup], ..complete() };
     deliver(&mut cluster, queued.clone(), Vec::new(), summary);
@@ -425,7 +408,7 @@ fn push_of_a_merge_queue_waits_for_its_group() {
 
 #[test]
 fn shadow_leaves_neither_a_status_nor_a_result() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: false }) });
     deliver(&mut cluster, push("", "a"), ci(1), complete());
     deliver(&mut cluster, push("a", "b"), Vec::new(), skipping(SkipCause::Paths));
@@ -438,7 +421,7 @@ fn shadow_leaves_neither_a_status_nor_a_result() {
 
 #[test]
 fn nightly_runs_do_not_displace_the_failure_of_a_push() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, push("", "c"), ci(1), complete());
     cluster.finish(job(1, 0), Outcome::Failed);
     cluster.done(ForgetRuns { runs: vec![RunId(1)] });
@@ -456,7 +439,7 @@ fn nightly_runs_do_not_displace_the_failure_of_a_push() {
 
 #[test]
 fn delivery_that_disabling_drops_ends_the_combined_status() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     cluster.accept(1, push("a", "b"));
     send(&mut cluster);
     cluster.done(state_machine::SwitchRepo { repo: REPO, is_enabled: false });
@@ -466,7 +449,7 @@ fn delivery_that_disabling_drops_ends_the_combined_status() {
 
 #[test]
 fn conflict_turns_the_status_of_a_deleted_run_red() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     deliver(&mut cluster, pull_request("a", "main"), ci(1), complete());
     cluster.finish(job(1, 0), Outcome::Succeeded);
     cluster.done(DeleteRun { run: RunId(1) });
@@ -485,7 +468,7 @@ fn conflict_turns_the_status_of_a_deleted_run_red() {
 
 #[test]
 fn replaced_failure_of_a_follower_stays_replaced_when_its_cause_is_deleted() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = with_statuses();
     for (cause, outcome) in [(1, Outcome::Failed), (3, Outcome::Succeeded)] {
         deliver(&mut cluster, pull_request("a", "main"), ci(cause), complete());
         cluster.finish(job(cause, 0), Outcome::Succeeded);

@@ -20,7 +20,7 @@ fn a_delivery_without_runs_is_forgotten_with_its_keys() {
     let pending = accept_push(&mut cluster, 2);
     expand(&mut cluster, wanted_by_none);
     assert!(cluster.state.deliveries.contains(&wanted_by_none), "someone may look at it for a day");
-    cluster.now += limits::KEY_WINDOW_MILLIS + 1;
+    cluster.idle_until(cluster.now + limits::KEY_WINDOW_MILLIS + 1);
     let last = accept_push(&mut cluster, 3);
     assert!(!cluster.state.deliveries.contains(&wanted_by_none));
     // A delivery that is still pending must still be expanded. It is forgotten at once if it leads to no
@@ -85,7 +85,7 @@ fn branch_pushed_back_and_forth_is_built_each_time_but_redeliveries_are_not() {
     for id in [1, 3, 5, 7] {
         expand(&mut cluster, DeliveryId(id));
     }
-    cluster.now += limits::KEY_WINDOW_MILLIS + 1;
+    cluster.idle_until(cluster.now + limits::KEY_WINDOW_MILLIS + 1);
     accept_push(&mut cluster, 100);
     accept_push(&mut cluster, 101);
     let left: Vec<_> = cluster.state.deliveries.iter().map(|(id, _)| id.0).collect();
@@ -108,14 +108,16 @@ fn pending_deliveries_are_removed_with_their_repository() {
 #[test]
 fn repository_update_is_refused_if_its_base_version_has_changed() {
     let mut cluster = Cluster::new();
-    let put = |over, url: &str| put_repo(RepoId(2), url, over);
+    // All ports lead to the same source, so the repository keeps its id.
+    let url = |port: u16| format!("https://example.com:{port}/o/r");
+    let put = |over, port| put_repo(RepoId(2), &url(port), over);
     let version = |cluster: &Cluster| cluster.state.repos.get(&REPO).map(|repo| repo.version);
     let read = version(&cluster);
-    cluster.reply(put(read, "https://h/first"));
-    assert!(cluster.refused(put(read, "https://h/second")).contains("not any more what it was"));
-    assert_eq!(cluster.state.repos.get(&REPO).map(|repo| &*repo.clone_url), Some("https://h/first"));
-    cluster.reply(put(version(&cluster), "https://h/second"));
-    cluster.reply(put(None, "https://h/third"));
+    cluster.reply(put(read, 1));
+    assert!(cluster.refused(put(read, 2)).contains("not any more what it was"));
+    assert_eq!(cluster.state.repos.get(&REPO).map(|repo| &repo.clone_url), Some(&url(1)));
+    cluster.reply(put(version(&cluster), 2));
+    cluster.reply(put(None, 3));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn names(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn secrets_of_an_environment_are_for_its_jobs_once_they_are_approved() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     let unknown = cluster.apply(put_secret("live", "KEY"));
     assert!(matches!(unknown, Reply::Refused(Refusal::NotFound { .. })), "{unknown:?}");
     put_environment(&mut cluster, true, false);
@@ -65,8 +65,8 @@ fn approve(job: JobId) -> Command {
 
 #[test]
 fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
-    let mut cluster = Cluster::of_second_release();
-    for id in [1, 2] {
+    let mut cluster = Cluster::new();
+    for id in [1, 2, 3] {
         cluster.done(create_token(id, &format!("t{id}")));
     }
     put_environment(&mut cluster, true, true);
@@ -76,7 +76,7 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
     let own = cluster.apply_by(1, approve(job(1, 0)));
     assert!(matches!(own, Reply::Refused(Refusal::WrongState { .. })), "{own:?}");
     assert_eq!(cluster.apply_by(2, approve(job(1, 0))), Reply::Done);
-    // Whoever reruns a run has asked for the new run.
+    // Whoever reruns a run has asked for the new run, and so has whoever chose the inputs of the first.
     cluster.finish(job(1, 0), domain::Outcome::Succeeded);
     let rerun = Command::from(state_machine::Rerun {
         id: RunId(2),
@@ -85,9 +85,11 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
         key: String::new(),
     });
     assert!(matches!(cluster.apply_by(2, rerun), Reply::Run { .. }));
-    let own = cluster.apply_by(2, approve(job(2, 0)));
-    assert!(matches!(own, Reply::Refused(Refusal::WrongState { .. })), "{own:?}");
-    assert_eq!(cluster.apply_by(1, approve(job(2, 0))), Reply::Done);
+    for asker in [1, 2] {
+        let own = cluster.apply_by(asker, approve(job(2, 0)));
+        assert!(matches!(own, Reply::Refused(Refusal::WrongState { .. })), "{own:?}");
+    }
+    assert_eq!(cluster.apply_by(3, approve(job(2, 0))), Reply::Done);
     // Without this setting, they may approve their own run.
     put_environment(&mut cluster, true, false);
     cluster.finish(job(2, 0), domain::Outcome::Succeeded);
@@ -103,7 +105,7 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
 
 #[test]
 fn secrets_are_removed_if_the_clone_url_leads_elsewhere() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     put_environment(&mut cluster, false, false);
     let put = |clone_url: &str| put_repo(RepoId(9), clone_url, None);
     let value = Sealed(Arc::from([1]));
@@ -117,7 +119,7 @@ fn secrets_are_removed_if_the_clone_url_leads_elsewhere() {
 
 #[test]
 fn new_approval_rule_also_holds_queued_jobs() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     put_environment(&mut cluster, false, false);
     cluster.push(vec![run(1, vec![deploy(), deploy_too(), NewJob::named("test")])]);
     cluster.place(job(1, 1));
@@ -131,7 +133,7 @@ fn new_approval_rule_also_holds_queued_jobs() {
 
 #[test]
 fn a_job_that_is_held_again_leaves_its_group_to_others() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     put_environment(&mut cluster, false, false);
     let concurrency =
         Concurrency { group: "deploys".to_owned(), cancel_in_progress: false, queue_all: false };

@@ -29,7 +29,7 @@ fn job(cluster: &Cluster) -> (JobState, u16) {
 }
 
 fn register(boot: u64) -> Command {
-    Command::RegisterNode(NodeRegistration { boot: BootId(boot), ..node_facts(NODE.0, "0.1.0") })
+    Command::RegisterNode(NodeRegistration { boot: BootId(boot), ..node_facts(NODE.0) })
 }
 
 fn drain(drain: bool, until: Option<Timestamp>) -> Command {

@@ -5,19 +5,17 @@ use std::sync::Arc;
 use cluster_state::test_fingerprint;
 use domain::{
     AttemptDetails, Concurrency, DeliveryId, Event, EventKind, Flake, JobId, JobState, Material,
-    MaterialKind, Materials, Merge, NewJob, Outcome, Release, Retry, Shadow, TestFingerprints, TestSummary,
-    Trial, TrustLevel, VerifiedFacts,
+    MaterialKind, Materials, Merge, NewJob, Outcome, Retry, Shadow, TestFingerprints, TestSummary, Trial,
+    TrustLevel, VerifiedFacts,
 };
-use state_machine::{AcceptTrial, Command, ExpandDelivery, Progress, RaiseRelease};
+use state_machine::{AcceptTrial, Command, ExpandDelivery, Progress};
 
-use crate::support::{Cluster, NODE, REPO, START, expanded, job, node_facts, push_to_main, run};
+use crate::support::{Cluster, REPO, START, expanded, job, push_to_main, run};
 
 const FLAKE: (&str, &str) = ("gateway", "timed out after 31 ms");
 
 fn with_retries() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
+    let mut cluster = Cluster::new();
     cluster.state.repos.update(&REPO, |repo| *repo.retries_flaky = true);
     cluster
 }
@@ -180,7 +178,7 @@ fn branch_gets_no_retry_from_its_own_flakes() {
 }
 
 #[test]
-fn outsiders_shadows_and_the_last_release_record_no_flakes() {
+fn outsiders_and_shadows_record_no_flakes() {
     let mut in_shadow = with_retries();
     in_shadow.state.shadow_repos.insert(REPO, Shadow::default());
     for (mut cluster, level, expected) in [
@@ -188,7 +186,6 @@ fn outsiders_shadows_and_the_last_release_record_no_flakes() {
         (with_retries(), TrustLevel::Fork, 0),
         (with_retries(), TrustLevel::OutsideEvent, 0),
         (in_shadow, TrustLevel::Branch, 0),
-        (Cluster::of_fourth_release(), TrustLevel::Branch, 0),
     ] {
         fail_and_pass(&mut cluster, "a", &[FLAKE], at_level(level));
         assert_eq!(cluster.state.flaky_tests.len(), expected, "{level}");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::Denial;
-use domain::{Grant, NewJob, Release, Right, RunId, Subject, TokenId};
+use domain::{Grant, NewJob, Right, RunId, Subject, TokenId};
 use state_machine::{Command, CreateToken};
 
 use crate::support::{Cluster, job, put_environment, run};
@@ -23,7 +23,7 @@ fn create(number: u8, repos: Option<&[&str]>) -> CreateToken {
 
 #[test]
 fn limited_token_changes_only_its_own_repositories() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![NewJob::named("a")])]);
     cluster.done(create(21, Some(&["*"])));
     cluster.done(create(22, Some(&["other/*"])));
@@ -55,7 +55,7 @@ fn limited_token_changes_only_its_own_repositories() {
 
 #[test]
 fn loaded_state_finds_its_tokens() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(create(21, Some(&["a/*"])));
     let mut loaded =
         cluster_state::ClusterState { tokens: cluster.state.tokens.clone(), ..Default::default() };
@@ -67,14 +67,8 @@ fn loaded_state_finds_its_tokens() {
 }
 
 #[test]
-fn limited_token_waits_for_nodes_that_know_grants() {
-    assert_eq!(Command::from(create(21, Some(&["*"]))).since(), Release::THIRD);
-    assert_eq!(Command::from(create(21, None)).since(), Release::FIRST);
-}
-
-#[test]
 fn limited_token_does_not_replace_the_last_admin_token() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(create(21, None));
     cluster.done(create(22, Some(&["*"])));
     let others: Vec<_> = cluster

@@ -24,7 +24,7 @@ fn id(index: u16) -> JobId {
 
 /// The node in its second life.
 fn second_life() -> NodeRegistration {
-    NodeRegistration { boot: BootId(2), ..node_facts(NODE.0, "0.1.0") }
+    NodeRegistration { boot: BootId(2), ..node_facts(NODE.0) }
 }
 
 fn job(key: &str, needs: &[u16], condition: Condition) -> NewJob {
@@ -108,7 +108,7 @@ fn a_cancelled_run_ends_when_its_running_job_says_so() {
 #[test]
 fn a_node_under_a_known_name_with_another_id_is_refused() {
     let mut cluster = Cluster::new();
-    let facts = NodeRegistration { node: NodeId(2), ..node_facts(NODE.0, "0.1.0") };
+    let facts = NodeRegistration { node: NodeId(2), ..node_facts(NODE.0) };
     let reply = cluster.apply(Command::RegisterNode(facts));
     assert!(matches!(reply, Reply::Refused(Refusal::NameTaken { .. })), "{reply:?}");
 }
@@ -146,7 +146,11 @@ fn plan_gives_a_reason_for_each_unplaced_job() {
     ]);
     assert_eq!(cluster.plan().placements.iter().map(|p| p.job.index).collect::<Vec<_>>(), [2]);
     let ids: Vec<_> = cluster.state.jobs_of(RUN).map(|(id, _)| id).collect();
-    assert_eq!(cluster.why(ids[0]), Some(WaitReason::NoLabels { wanted: Labels::from_iter(["gpu"]) }));
+    let advice = cluster_state::LabelAdvice::AddNode { label: "gpu".into() };
+    assert_eq!(
+        cluster.why(ids[0]),
+        Some(WaitReason::MissingLabels { wanted: Labels::from_iter(["gpu"]), advice })
+    );
     assert_eq!(cluster.why(ids[1]), Some(WaitReason::TooLarge { wanted: large }));
     cluster.done(state_machine::SetDrain { node: NODE, drain: true, until: None, boot: None });
     assert!(cluster.plan().is_empty());

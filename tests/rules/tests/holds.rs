@@ -153,23 +153,17 @@ fn rejected_job_fails_and_names_the_reviewer() {
 }
 
 #[test]
-fn held_job_begins_when_its_environment_needs_no_approval_any_more() {
+fn held_job_outlasts_the_rule_that_holds_it_and_fails_with_its_environment() {
     let mut cluster = Cluster::new();
-    for (number, end) in [
-        support::put_environment("live", false, None),
-        Command::from(state_machine::RemoveEnvironment { repo: REPO, name: "Live".to_owned() }),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        put_environment(&mut cluster, "live", true);
-        let id = number as u128 + 1;
-        cluster.push(vec![run(id, vec![deploy()])]);
-        assert_eq!(cluster.states(id), [Held]);
-        cluster.done(end);
-        assert_eq!(cluster.states(id), [Queued]);
-        assert!(cluster.state.reviews.is_empty());
-    }
+    put_environment(&mut cluster, "live", true);
+    cluster.push(vec![run(1, vec![deploy()])]);
+
+    put_environment(&mut cluster, "live", false);
+    cluster.push(vec![run(2, vec![deploy()])]);
+    assert_eq!([cluster.states(1), cluster.states(2)], [[Held], [Queued]]);
+
+    cluster.done(state_machine::RemoveEnvironment { repo: REPO, name: "Live".to_owned() });
+    assert_eq!(cluster.outcome(1), Some(Outcome::Failed));
 }
 
 #[test]
@@ -243,7 +237,7 @@ fn unapproved_runs_from_forks_are_limited() {
 fn a_spread_run_takes_another_node_for_each_of_its_jobs() {
     for (spread, expected) in [(true, [1, 1]), (false, [2, 0])] {
         let mut cluster = Cluster::new();
-        cluster.register(support::node_facts(2, "0.1.0"));
+        cluster.register(support::node_facts(2));
         // The second node has less room left. Without `spread`, the first node gets both jobs.
         let resources = |cpu_millis| Resources { cpu_millis, memory_mib: 10 };
         cluster.push(vec![run(1, vec![NewJob { resources: resources(500), ..NewJob::named("other") }])]);

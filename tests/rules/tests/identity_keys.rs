@@ -19,7 +19,7 @@ fn keys_in(cluster: &Cluster, minutes: u64) -> (u8, Vec<u8>) {
 
 #[test]
 fn key_is_published_before_it_signs_and_after() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(CreateIdentityKey(key(1)));
     cluster.done(CreateIdentityKey(key(2)));
     // The last comes twice, as after a change of leader.

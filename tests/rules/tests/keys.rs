@@ -15,7 +15,7 @@ fn announce(cluster: &mut Cluster, node: u64, keys: &[KeyId]) -> Reply {
 fn two_nodes() -> Cluster {
     let mut cluster = Cluster::default();
     for node in [1, 2] {
-        cluster.register(node_facts(node, "0.2.0"));
+        cluster.register(node_facts(node));
     }
     cluster
 }

@@ -257,11 +257,12 @@ fn outdated_triggers_are_ignored() {
 #[test]
 fn a_workflow_follows_another_at_most_three_in_a_row() {
     let mut cluster = Cluster::new();
-    cluster.event(Event::new(EventKind::Push), vec![run(1, vec![NewJob::named("a")])], Some(triggers()));
-    for id in 1..=4_u128 {
+    cluster.event(Event::new(EventKind::Push), vec![run(100, vec![NewJob::named("a")])], Some(triggers()));
+    // A follower's delivery gets its id from the run's, so these stay clear of the other deliveries.
+    for id in [100, 200, 300, 400] {
         cluster.finish(job(id, 0), Outcome::Succeeded);
         let pending: Vec<_> = cluster.state.pending_deliveries.iter().map(|(id, ())| *id).collect();
-        if id == 4 {
+        if id == 400 {
             assert!(pending.is_empty(), "a circle of workflows ends");
             break;
         }
@@ -269,6 +270,6 @@ fn a_workflow_follows_another_at_most_three_in_a_row() {
         let delivery = cluster.state.deliveries.get(next).expect("pending");
         assert!(matches!(delivery.state, DeliveryState::Pending { .. }));
         assert_eq!((delivery.event.kind, delivery.event.cause), (EventKind::WorkflowRun, Some(RunId(id))));
-        cluster.expand(*next, vec![run(id + 1, vec![NewJob::named("a")])], None);
+        cluster.expand(*next, vec![run(id + 100, vec![NewJob::named("a")])], None);
     }
 }

@@ -1,17 +1,15 @@
 //! Neither a retry nor the removal of a repository lifts the rules of an environment.
 
-use domain::{AttemptId, JobState, NewJob, Outcome, Release, Reply, Retry, ShellId, ShellProgram};
-use state_machine::{EnterJob, RaiseRelease, RemoveRepo, ReviewJob};
+use domain::{AttemptId, JobState, NewJob, Outcome, Reply, Retry, ShellId, ShellProgram};
+use state_machine::{EnterJob, RemoveRepo, ReviewJob};
 
-use crate::support::{Cluster, NODE, REPO, create_token, job, node_facts, put_environment, run};
+use crate::support::{Cluster, REPO, create_token, job, put_environment, run};
 
 const DEVELOPER: u128 = 21;
 
 /// The build may be retried once, and its deployment needs somebody else's approval.
 fn with_running_build() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
+    let mut cluster = Cluster::new();
     cluster.done(put_environment("live", true, Some(true)));
     let build =
         NewJob { retry: Retry { attempts: 2, failed: true, ..Retry::default() }, ..NewJob::named("build") };

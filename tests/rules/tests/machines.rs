@@ -22,9 +22,9 @@ fn set_policy(cluster: &mut Cluster, change: impl FnOnce(&mut Policy)) {
 
 #[test]
 fn fair_part_of_memory_is_reserved_and_never_taken_from_another_job() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let capacity = Capacity { resources: Resources { cpu_millis: 16_000, memory_mib: 18_000 }, slots: 4 };
-    cluster.register(NodeRegistration { capacity, ..node_facts(NODE.0, "0.3.0") });
+    cluster.register(NodeRegistration { capacity, ..node_facts(NODE.0) });
     let resources = Resources { cpu_millis: 1000, memory_mib: 10_000 };
     let sized = NewJob { resources, is_unsized: false.into(), ..on("sized", "linux") };
     cluster.push(vec![run(1, vec![sized, on("a", "linux"), on("b", "linux")])]);
@@ -38,7 +38,7 @@ fn fair_part_of_memory_is_reserved_and_never_taken_from_another_job() {
 
 #[test]
 fn policy_sizes_only_jobs_that_name_no_size_and_the_largest_size_counts() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let memory = |mib| Machine { memory_mib: Some(mib), ..Machine::default() };
     set_policy(&mut cluster, |policy| {
         policy.machines.repos.insert("o/r".parse().expect("a good name"), memory(2000));
@@ -62,23 +62,16 @@ fn policy_sizes_only_jobs_that_name_no_size_and_the_largest_size_counts() {
 }
 
 #[test]
-fn labels_match_in_any_case_once_the_cluster_has_release_0_4() {
-    let mut cluster = Cluster::of_third_release();
-    cluster.push(vec![run(1, vec![on("a", "X64")])]);
-    let labels = ["x64"].into_iter().collect();
-    cluster.register(NodeRegistration { labels, ..node_facts(NODE.0, "0.4.0") });
-    let mut planner = planner::Planner::default();
-    let mut placements =
-        |cluster: &Cluster| planner.plan(&cluster.state, &[NODE].into(), Timestamp(START)).placements;
-    assert!(placements(&cluster).is_empty() && !cluster.try_place(job(1, 0)));
-    cluster.done(state_machine::RaiseRelease { to: domain::Release::FOURTH });
-    assert_eq!(placements(&cluster).len(), 1);
+fn labels_match_in_any_case() {
+    let mut cluster = Cluster::new();
+    cluster.push(vec![run(1, vec![on("a", "LINUX")])]);
+    assert_eq!(cluster.plan().placements.len(), 1);
     assert!(cluster.try_place(job(1, 0)));
 }
 
 #[test]
 fn listed_labels_end_their_jobs_at_once_also_those_that_are_queued() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let jobs = || vec![on("a", "Windows-2025"), on("b", "macos-15"), on("c", "linux")];
     cluster.push(vec![run(1, jobs())]);
     set_policy(&mut cluster, |policy| {
@@ -95,7 +88,7 @@ fn listed_labels_end_their_jobs_at_once_also_those_that_are_queued() {
 
 #[test]
 fn workflow_job_fails_after_a_day_without_a_member_that_has_its_labels() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![on("a", "windows"), on("b", "linux")])]);
     cluster.reply(submit(run(2, vec![on("ad hoc", "windows")])));
     let why = cluster.why(job(1, 0)).expect("it waits").to_string();
@@ -116,7 +109,7 @@ fn workflow_job_fails_after_a_day_without_a_member_that_has_its_labels() {
 
 #[test]
 fn number_of_a_run_stays_in_its_reruns_and_names_the_latest() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let ids = [0, 1, 2].map(|later| RunId::from_parts(Timestamp(1_800_000_000_000 + later), 7));
     cluster.push(vec![run(ids[0].0, vec![on("a", "linux")])]);
     let number = ids[0].numeric().expect("a number");

@@ -8,11 +8,9 @@ use crate::support::{Cluster, node_facts};
 
 const TOKEN: [u8; 32] = [7; 32];
 const HOUR: u64 = 3600 * 1000;
-/// The hash of a new cluster's state in the version before join tokens.
-const HASH_BEFORE_JOIN_TOKENS: u64 = 8_201_974_212_515_348_757;
 
 /// Creates a join token that lasts an hour.
-fn create_join_token(cluster: &mut Cluster) {
+pub fn create_join_token(cluster: &mut Cluster) {
     let expires_at = Timestamp(cluster.now + HOUR);
     cluster.done(state_machine::CreateJoinToken {
         id: TokenId(1),
@@ -34,7 +32,7 @@ fn join(node: u64, name: &str) -> Command {
 
 fn register(node: u64, name: &str) -> Command {
     let name = name.parse().expect("a good name");
-    Command::RegisterNode(NodeRegistration { name, ..node_facts(node, "0.1.0") })
+    Command::RegisterNode(NodeRegistration { name, ..node_facts(node) })
 }
 
 fn remove(node: u64, name: &str) -> Command {
@@ -120,7 +118,7 @@ fn join_tokens_are_bounded_in_number_and_forgotten_a_day_after_their_end() {
         cluster.done(made(number, 0));
     }
     assert!(cluster.refused(made(many + 1, 0)).contains("revoke some"));
-    cluster.now = HOUR + limits::KEY_WINDOW_MILLIS;
+    cluster.idle_until(HOUR + limits::KEY_WINDOW_MILLIS);
     cluster.done(made(many + 1, cluster.now));
     assert_eq!(cluster.state.join_tokens.len(), 1);
 }
@@ -150,7 +148,7 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
         cluster: ClusterId(1),
         token: TokenId(9),
         token_hash: [9; 32],
-        edition: None.into(),
+        old_defaults: None.into(),
     });
     cluster.done(init);
     cluster.done(register(1, "one"));
@@ -178,20 +176,4 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
     assert_eq!(state.nodes.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [1]);
     let back = cluster.apply(register(2, "two"));
     assert!(matches!(back, Reply::Refused(Refusal::WrongState { .. })), "{back:?}");
-}
-
-#[test]
-fn a_state_without_members_has_the_hash_it_had_before_there_were_any() {
-    let mut cluster = Cluster::default();
-    let init = Command::from(state_machine::InitCluster {
-        cluster: ClusterId(1),
-        token: TokenId(9),
-        token_hash: [9; 32],
-        edition: None.into(),
-    });
-    cluster.done(init);
-    // The previous version computed this hash. This version must be able to read its snapshots.
-    assert_eq!(cluster.state.hash(), HASH_BEFORE_JOIN_TOKENS);
-    create_join_token(&mut cluster);
-    assert_ne!(cluster.state.hash(), HASH_BEFORE_JOIN_TOKENS);
 }

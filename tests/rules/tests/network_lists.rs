@@ -7,28 +7,20 @@ use cluster_state::{RerunScope, WaitReason, lifted_protections};
 use domain::ListedJobs::{All, Outsiders};
 use domain::StoredMode::{Block, Inherit, Off, Warn};
 use domain::{
-    AttemptDetails, BootId, Edition, Event, EventKind, HostList, HostRule, JobDecision, JobForm, JobId,
-    ListChange, ListMode, ListTarget, ListedJobs, MAX_HOST_RULES, NETWORK_GUARD_ATTRIBUTE, NetworkRule,
-    NetworkRuleSource, NetworkRules, NewJob, NodeId, NodeProperties, Outcome, Release, RepoId, Reuse, RunId,
+    AttemptDetails, BootId, Event, EventKind, HostList, HostRule, JobDecision, JobForm, JobId, ListChange,
+    ListMode, ListTarget, ListedJobs, MAX_HOST_RULES, NETWORK_GUARD_ATTRIBUTE, NetworkRule,
+    NetworkRuleSource, NetworkRules, NewJob, NodeId, NodeProperties, Outcome, RepoId, Reuse, RunId,
     SetupReport, StoredMode, Timestamp,
 };
 use planner::Planner;
 use state_machine::{
-    AnnounceTraits, ChangeNetworkList, DecideJob, Progress, PutPool, PutWorkflowPolicy, RaiseRelease,
-    RemoveEnvironment, RemoveRepo, RemoveWorkflowPolicy, SwitchEdition,
+    AnnounceTraits, ChangeNetworkList, DecideJob, Progress, PutPool, PutWorkflowPolicy, RemoveEnvironment,
+    RemoveRepo, RemoveWorkflowPolicy,
 };
 
 use crate::restores::restore;
 use crate::support::workers::{announcement, job_for, join, pool, registration};
-use crate::support::{Cluster, NODE, REPO, job, node_facts, put_environment, put_repo, rerun, run, submit};
-
-/// Its repository `o/r` has edition 0.4, and its node has no guard.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    cluster
-}
+use crate::support::{Cluster, NODE, REPO, job, put_environment, put_repo, rerun, run, submit};
 
 fn with_guard(node: NodeId, mut traits: NodeProperties) -> AnnounceTraits {
     traits.attributes.insert(NETWORK_GUARD_ATTRIBUTE.to_owned(), "true".to_owned());
@@ -43,7 +35,7 @@ fn change(repos: &str, jobs: ListedJobs, change: ListChange) -> ChangeNetworkLis
     ChangeNetworkList { target: ListTarget::new(repos, jobs), change }
 }
 
-fn allow(repos: &str, jobs: ListedJobs, text: &str) -> ChangeNetworkList {
+pub fn allow(repos: &str, jobs: ListedJobs, text: &str) -> ChangeNetworkList {
     change(repos, jobs, ListChange::AddHosts { hosts: hosts(text), mode: None })
 }
 
@@ -52,7 +44,7 @@ fn set_mode(repos: &str, jobs: ListedJobs, mode: StoredMode) -> ChangeNetworkLis
 }
 
 /// Returns the hosts of each rule that blocks.
-fn blocking(cluster: &Cluster, id: JobId) -> Vec<String> {
+pub fn blocking(cluster: &Cluster, id: JobId) -> Vec<String> {
     let text = |rule: &NetworkRule| Vec::from_iter(rule.list.hosts.iter().map(ToString::to_string)).join(" ");
     cluster.state.network_rules(id).blocking().map(text).collect()
 }
@@ -71,7 +63,7 @@ fn call_with_list(text: &str) -> NewJob {
 
 #[test]
 fn job_gets_every_list_that_covers_it() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     for (repos, host) in
         [("*", "all"), ("o/*", "owner"), ("o/r", "own"), ("o/r2", "no"), ("o", "no"), ("p*", "no")]
     {
@@ -87,7 +79,7 @@ fn job_gets_every_list_that_covers_it() {
 
 #[test]
 fn queued_job_follows_its_list_off_and_onto_a_node_without_a_guard() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let mut planner = Planner::default();
     let mut planned = |cluster: &Cluster| {
         planner.plan(&cluster.state, &[NODE].into(), Timestamp(cluster.now)).placements.len()
@@ -106,7 +98,7 @@ fn queued_job_follows_its_list_off_and_onto_a_node_without_a_guard() {
 
 #[test]
 fn list_holds_after_a_restore() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(allow("o/*", All, "a.test"));
     cluster.push(vec![run(1, vec![NewJob::named("test")])]);
     restore(&mut cluster, false);
@@ -115,32 +107,13 @@ fn list_holds_after_a_restore() {
 }
 
 #[test]
-fn pool_is_tried_until_its_worker_proves_too_old_for_lists() {
-    let mut cluster = cluster();
-    let offer = pool("spot", 1);
-    cluster.done(PutPool(offer.clone().into()));
-    cluster.done(allow("*", All, "a.test"));
-    cluster.push(vec![run(1, vec![job_for("spot")])]);
-    assert!(matches!(cluster.why(job(1, 0)), Some(WaitReason::NoWorker { obstacle: None, .. })));
-    cluster.add_machines("spot", &[5]);
-    cluster.done(join(5, 5));
-    cluster
-        .register(state_machine::NodeRegistration { version: "0.4.0".to_owned(), ..registration(5, &offer) });
-    cluster.done(with_guard(NodeId(5), (*announcement(5, &offer).traits).clone()));
-    assert!(cluster.plan().placements.is_empty());
-    let why = cluster.why(job(1, 0)).expect("it waits").to_string();
-    assert!(why.contains("allow-list"), "{why}");
-}
-
-#[test]
 fn pool_learns_that_its_worker_has_no_guard_after_all() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let offer = pool("spot", 1);
     cluster.done(PutPool(offer.clone().into()));
     cluster.add_machines("spot", &[5]);
     cluster.done(join(5, 5));
-    cluster
-        .register(state_machine::NodeRegistration { version: "0.5.0".to_owned(), ..registration(5, &offer) });
+    cluster.register(registration(5, &offer));
     cluster.done(with_guard(NodeId(5), (*announcement(5, &offer).traits).clone()));
     cluster.done(announcement(5, &offer));
     cluster.done(allow("*", All, "a.test"));
@@ -151,10 +124,9 @@ fn pool_learns_that_its_worker_has_no_guard_after_all() {
 
 #[test]
 fn list_of_a_caller_holds_for_decided_jobs_and_reruns() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let undecided = NewJob { group: Some(0), form: JobForm::Undecided, ..NewJob::named("call/late") };
     let new = run(1, vec![call_with_list("a.test"), undecided]);
-    assert!(new.clone().for_release(Release::FOURTH).error.expect("it fails").contains("release 0.5"));
     let decision = JobDecision::Become { jobs: vec![NewJob::named("call/late")], specs: new.specs.clone() };
     cluster.push(vec![new]);
     cluster.done(DecideJob { job: job(1, 1), decision });
@@ -167,7 +139,7 @@ fn list_of_a_caller_holds_for_decided_jobs_and_reruns() {
 
 #[test]
 fn lists_of_decided_jobs_count_towards_the_size_of_their_run() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let long =
         Vec::from_iter((0..MAX_HOST_RULES).map(|number| format!("{}h{number}", "abcdefghi.".repeat(24))));
     let network = call_with_list(&long.join(" ")).network;
@@ -193,7 +165,7 @@ fn lists_of_decided_jobs_count_towards_the_size_of_their_run() {
 
 #[test]
 fn builder_of_a_snapshot_has_the_lists_of_its_job() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(with_guard(NODE, NodeProperties::default()));
     cluster.done(allow("o/r", All, "own"));
     cluster.push(vec![run(
@@ -217,7 +189,7 @@ fn builder_of_a_snapshot_has_the_lists_of_its_job() {
 
 #[test]
 fn no_released_command_takes_a_list_from_a_job() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(allow("o/r", All, "own"));
     cluster.done(allow("o/r", ListedJobs::environment("live"), "live"));
     let lists = cluster.state.network_lists.content_hash();
@@ -235,20 +207,19 @@ fn no_released_command_takes_a_list_from_a_job() {
 }
 
 #[test]
-fn outsiders_stay_off_private_addresses_from_the_fifth_edition_on() {
-    let mut cluster = cluster();
+fn outsiders_stay_off_private_addresses() {
+    let mut cluster = Cluster::new();
     let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
     for (id, event) in (1..).zip([Event::new(EventKind::IssueComment), fork, Event::new(EventKind::Push)]) {
         cluster.event(event, vec![run(id, vec![NewJob::named("test")])], None);
     }
     let counts = |cluster: &Cluster| [1, 2, 3].map(|id| blocking(cluster, job(id, 0)).len());
+    assert_eq!(counts(&cluster), [1, 1, 0]);
     cluster.done(allow("*", Outsiders, "a.internal"));
     cluster.done(allow("o/r", Outsiders, "b.internal"));
-    assert_eq!(counts(&cluster), [0; 3], "an exception does not switch the rule on");
-    cluster.done(SwitchEdition { to: Edition::V0_5, includes_cluster: false, repos: vec![REPO] });
     assert_eq!(counts(&cluster), [1, 1, 0]);
     assert_eq!(blocking(&cluster, job(1, 0)), ["a.internal b.internal"]);
-    assert!(cluster.try_place(job(1, 0)), "the edition's rule needs no guard");
+    assert!(cluster.try_place(job(1, 0)), "the default rule needs no guard");
     for (repos, mode, count) in [("o/*", Off, 0), ("o/r", Block, 1), ("o/r", Inherit, 0)] {
         cluster.done(set_mode(repos, Outsiders, mode));
         assert_eq!(counts(&cluster), [count, count, 0], "{repos} {mode:?}");
@@ -260,7 +231,7 @@ fn outsiders_stay_off_private_addresses_from_the_fifth_edition_on() {
 
 #[test]
 fn wrong_change_is_refused_whole() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(allow("o/r", All, "a.test:443 b.test"));
     let lists = cluster.state.network_lists.content_hash();
     let many = Vec::from_iter((0..MAX_HOST_RULES).map(|number| format!("h{number}"))).join(" ");
@@ -277,7 +248,7 @@ fn wrong_change_is_refused_whole() {
 
 #[test]
 fn only_a_change_that_opens_something_lifts_a_protection() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     for (command, expected) in [
         (allow("o/r", All, "*.a.test"), ""),
         (allow("o/r", All, "x.a.test"), ""),
@@ -297,11 +268,10 @@ fn only_a_change_that_opens_something_lifts_a_protection() {
 }
 
 #[test]
-fn forks_lose_a_protection_with_an_explicit_block_also_where_the_edition_blocks() {
+fn forks_lose_a_protection_with_an_explicit_block_also_where_the_default_blocks() {
     let guard = "no longer keeps them off nodes without a guard";
     for repos in ["o/r", "o/*", "later/*"] {
-        let mut cluster = cluster();
-        cluster.done(SwitchEdition { to: Edition::V0_5, includes_cluster: true, repos: vec![REPO] });
+        let mut cluster = Cluster::new();
         for (command, expected) in [
             (set_mode(repos, Outsiders, Block), None),
             (set_mode(repos, Outsiders, Inherit), Some(guard)),

@@ -29,7 +29,7 @@ fn finished_with(contacts: usize) -> Progress {
 
 #[test]
 fn large_records_share_a_budget_and_small_ones_stay_whole() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, ["a", "b", "c", "d", "e"].map(NewJob::named).into())]);
     for (index, (reported, kept)) in
         (0..).zip([(1000, 1000), (1000, 1000), (1000, 240), (1000, 64), (50, 50)])

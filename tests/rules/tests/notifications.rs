@@ -7,6 +7,7 @@ use domain::{
 };
 use state_machine::{Command, PutRule, RemoveRule, ReportNotification, SendResult};
 
+use crate::ref_verdicts::push;
 use crate::support;
 use crate::support::{Cluster, MAIN, expanded, job, push_to_main, rerun, run};
 
@@ -28,7 +29,7 @@ fn rule(name: &str, change: impl FnOnce(&mut NotificationRule)) -> PutRule {
 
 /// A cluster with the rule `all`.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     cluster.done(rule("all", |_| {}));
     cluster
 }
@@ -50,8 +51,11 @@ impl Cluster {
         let delivery = self.accept(self.index.into(), event.clone());
         let new = NewRun { path: "ci.yml".to_owned(), ..run(id, vec![NewJob::named("test")]) };
         let mut command = expanded(self.assign(delivery), vec![new], None, None);
-        if let Command::ExpandDelivery(state_machine::ExpandDelivery { git_ref, .. }) = &mut command {
+        if let Command::ExpandDelivery(state_machine::ExpandDelivery { git_ref, commit, .. }) = &mut command {
             *git_ref = event.git_ref;
+            if !event.commit.is_empty() {
+                *commit = event.commit;
+            }
         }
         self.done(command);
     }
@@ -82,12 +86,12 @@ fn each_failure_and_the_first_success_after_it_are_told() {
 #[test]
 fn older_run_changes_nothing_about_a_later_result() {
     let mut cluster = cluster();
-    (1..=4).for_each(|id| cluster.begin(id, push_to_main()));
+    (1..=4).for_each(|id| cluster.begin(id, push(id)));
     for (id, outcome) in [(3, Failed), (1, Succeeded), (4, Succeeded), (2, Failed)] {
         cluster.finish(job(id, 0), outcome);
     }
-    cluster.ran(5, push_to_main(), Succeeded);
-    cluster.ran(6, push_to_main(), Failed);
+    cluster.ran(5, push(5), Succeeded);
+    cluster.ran(6, push(6), Failed);
     for (id, of) in [(7, 3), (8, 6)] {
         cluster.reply(rerun(id, of, RerunScope::Failed).into());
         cluster.done(state_machine::ForgetRuns { runs: vec![RunId(of)] });

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use cluster_state::{RUNS_IN_MEMORY, RerunScope, Retention, RunGroup};
 use domain::limits::DAY_MILLIS;
 use domain::{
-    ArchivedOutput, AttemptId, Blob, Edition, LogRemoval, NewJob, Outcome, OutputKind, RunId, SealedLog,
-    Timestamp,
+    ArchivedOutput, AttemptId, Blob, LogRemoval, NewJob, Outcome, OutputKind, RunId, SealedLog, Timestamp,
 };
 use state_machine::{
     AdoptSettings, AnnounceSettings, Apply, ArchiveRuns, ExpireHistory, ReliefStep, RelieveDisk, RestoreRuns,
-    SealLogs, SwitchEdition,
+    SealLogs,
 };
 
 use crate::segments::{self, RECORDS, restore};
-use crate::support::{Cluster, NODE, REPO, START, job, node_facts, rerun, run};
+use crate::support::{Cluster, NODE, REPO, START, job, rerun, run};
 
 const fn blob(n: u8) -> Blob {
     Blob { digest: [n; 32], size: 100 }
@@ -31,7 +30,7 @@ fn finish(cluster: &mut Cluster, id: u128) {
 }
 
 fn with_finished_run() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![NewJob::named("a")])]);
     finish(&mut cluster, 1);
     cluster
@@ -58,13 +57,9 @@ fn on_day(cluster: &mut Cluster, day: u64) -> Timestamp {
 }
 
 fn adopt(cluster: &mut Cluster, retention: Retention) {
-    let values = Arc::new(cluster.state.with_default_retention(retention.to_values()));
+    let values = Arc::new(Retention::fill_in(retention.to_values()));
     cluster.done(AnnounceSettings { node: NODE, values });
     cluster.done(AdoptSettings { nodes: vec![NODE] });
-}
-
-fn switch(cluster: &mut Cluster, to: Edition) {
-    cluster.done(SwitchEdition { to, includes_cluster: true, repos: Vec::new() });
 }
 
 #[test]
@@ -117,7 +112,7 @@ fn group_is_due_once_all_its_runs_are_old_and_their_logs_are_sealed() {
 
 #[test]
 fn busy_repository_keeps_only_its_newest_runs_beyond_a_day() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let count = RUNS_IN_MEMORY as u128 + 600;
     for id in 1..=count {
         let failed = domain::NewRun::failed(RunId(id), "ci.yml".to_owned(), "invalid".to_owned());
@@ -140,7 +135,6 @@ fn busy_repository_keeps_only_its_newest_runs_beyond_a_day() {
 #[test]
 fn new_cluster_keeps_logs_for_90_days_and_runs_for_400() {
     let (mut cluster, group, segment) = with_old_run();
-    switch(&mut cluster, Edition::V0_4);
     adopt(&mut cluster, Retention::default());
     let expired = |cluster: &mut Cluster, day| {
         let now = on_day(cluster, day);
@@ -160,31 +154,21 @@ fn new_cluster_keeps_logs_for_90_days_and_runs_for_400() {
 }
 
 #[test]
-fn defaults_follow_the_edition_but_never_shrink_by_it() {
-    let mut cluster = Cluster::of_fourth_release();
-    switch(&mut cluster, Edition::V0_3);
-    let times = |cluster: &Cluster, own: Retention| {
-        let Retention { run_hours, log_days, artifact_days } = own.with_defaults(&cluster.state);
+fn output_stays_as_long_as_its_run_if_only_the_time_of_runs_is_chosen() {
+    let times = |own: Retention| {
+        let Retention { run_hours, log_days, artifact_days } = own.with_defaults();
         [run_hours, log_days, artifact_days]
     };
     let with_run = Retention::WITH_RUN;
-    assert_eq!(times(&cluster, Retention::default()), [720, with_run, with_run]);
-    switch(&mut cluster, Edition::V0_4);
-    assert_eq!(times(&cluster, Retention::default()), [9600, 90, 90]);
-    assert_eq!(
-        times(&cluster, Retention { run_hours: 8760, ..Retention::default() }),
-        [8760, with_run, with_run]
-    );
-    let short_logs = Retention { log_days: 30, ..Retention::default() };
-    adopt(&mut cluster, short_logs);
-    switch(&mut cluster, Edition::V0_3);
-    assert_eq!(times(&cluster, short_logs), [9600, 30, 90]);
+
+    assert_eq!(times(Retention::default()), [9600, 90, 90]);
+    assert_eq!(times(Retention { run_hours: 8760, ..Retention::default() }), [8760, with_run, with_run]);
+    assert_eq!(times(Retention { log_days: 30, ..Retention::default() }), [9600, 30, 90]);
 }
 
 #[test]
 fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     let (mut cluster, _, segment) = with_old_run();
-    switch(&mut cluster, Edition::V0_4);
     adopt(&mut cluster, Retention::default());
     on_day(&mut cluster, 29);
     assert!(state_machine::history_to_shorten(&cluster.state, NODE, 200).is_empty());
@@ -228,7 +212,6 @@ fn log_that_was_forgotten_in_its_bundle_stays_forgotten() {
 #[test]
 fn bundled_log_stays_while_a_fetched_backup_counts_as_kept() {
     let mut cluster = with_finished_run();
-    cluster.state.release = domain::Release::FIFTH;
     cluster.done(state_machine::RecordBackup { node: NODE, index: Some(cluster.index).into() });
     let mut command = archive(&cluster.state.run_group(&[RunId(1)]));
     let bundled = ArchivedOutput { bundle: Some(blob(201)), bundled: 1, ..ArchivedOutput::default() };
@@ -245,8 +228,6 @@ fn bundled_log_stays_while_a_fetched_backup_counts_as_kept() {
 #[test]
 fn verdict_is_the_same_while_its_run_is_archived() {
     let mut cluster = with_finished_run();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(state_machine::RaiseRelease { to: domain::Release::FIFTH });
     let verdict = cluster.state.verdict(REPO, "c");
     assert!(verdict.result.is_red());
     let group = cluster.state.run_group(&[RunId(1)]);

@@ -2,38 +2,38 @@
 //! one.
 
 use domain::{
-    Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobState, NewJob, NewRun, Outcome, Release,
-    Reply, RunId, Timestamp,
+    Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobState, NewJob, NewRun, Outcome, Reply,
+    RunId, Timestamp,
 };
 use state_machine::Command;
 
-use crate::support::{Cluster, MAIN, NODE, REPO, create_token, job, node_facts, push_to_main, run};
+use crate::support::{Cluster, MAIN, NODE, REPO, create_token, job, push_to_main, run};
 
-fn accept(cluster: &mut Cluster, id: u128) {
+pub fn accept(cluster: &mut Cluster, id: u128) {
     cluster.accept(id, push_to_main());
 }
 
 /// Lets an expansion fail.
-fn defer(cluster: &mut Cluster, id: u128) {
+pub fn defer(cluster: &mut Cluster, id: u128) {
     let (delivery, fence) = cluster.assign(DeliveryId(id));
     let reason = "the git server is down".to_owned();
     let not_before = Timestamp(cluster.now + 300_000);
     cluster.done(state_machine::DeferDelivery { delivery, fence, reason, not_before });
 }
 
-fn grouped(id: u128, queue_all: bool) -> NewRun {
+pub fn grouped(id: u128, queue_all: bool) -> NewRun {
     let concurrency =
         Some(Concurrency { group: "deploy".to_owned(), cancel_in_progress: !queue_all, queue_all });
     NewRun { concurrency, ..run(id, vec![NewJob::named("a")]) }
 }
 
-fn reason(cluster: &Cluster, run: u128) -> String {
+pub fn reason(cluster: &Cluster, run: u128) -> String {
     cluster.state.reasons.get(&job(run, 0)).map_or_else(String::new, ToString::to_string)
 }
 
 #[test]
 fn an_older_push_that_comes_late_does_not_end_the_newer_ones_run() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     accept(&mut cluster, 1);
     accept(&mut cluster, 2);
     defer(&mut cluster, 1);
@@ -64,7 +64,7 @@ fn an_older_push_that_comes_late_does_not_end_the_newer_ones_run() {
 
 #[test]
 fn older_push_goes_first_if_all_runs_queue() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     (1..=3).for_each(|id| accept(&mut cluster, id));
     cluster.expand(DeliveryId(1), vec![grouped(1, true)], None);
     defer(&mut cluster, 2);
@@ -75,24 +75,8 @@ fn older_push_goes_first_if_all_runs_queue() {
 }
 
 #[test]
-fn first_release_keeps_its_behaviour() {
-    let mut cluster = Cluster::new();
-    accept(&mut cluster, 1);
-    assert_eq!(*cluster.state.deliveries.get(&DeliveryId(1)).expect("it is there").accepted, 0);
-    defer(&mut cluster, 1);
-    let early = Command::from(state_machine::AssignExpansion { delivery: DeliveryId(1), node: NODE });
-    assert!(matches!(cluster.apply(early), Reply::Refused(_)));
-    accept(&mut cluster, 2);
-    cluster.expand(DeliveryId(2), vec![grouped(2, false)], None);
-    cluster.now += 400_000;
-    cluster.expand(DeliveryId(1), vec![grouped(1, false)], None);
-    // The run that is created last gets its turn, whatever came first. No reason is recorded for the other.
-    assert_eq!((cluster.outcome(2), reason(&cluster, 2)), (Some(Outcome::Cancelled), String::new()));
-}
-
-#[test]
 fn a_push_that_comes_late_ends_no_other_workflow_of_its_group_and_a_dispatch_has_its_turn() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     let of = |id: u128, path: &str, cancel_in_progress: bool| {
         let mut run = grouped(id, false);
         run.path = path.to_owned();
@@ -118,7 +102,7 @@ fn a_push_that_comes_late_ends_no_other_workflow_of_its_group_and_a_dispatch_has
 
 #[test]
 fn a_cancelled_job_says_who_or_which_run_ended_it() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     cluster.done(create_token(7, "ada"));
     (1..=3).for_each(|id| accept(&mut cluster, id));
     cluster.expand(DeliveryId(1), vec![grouped(1, false)], None);
@@ -133,31 +117,25 @@ fn a_cancelled_job_says_who_or_which_run_ended_it() {
     assert_eq!(reason(&cluster, 2), "token:ada cancelled its run");
 }
 
+/// Pushes a commit that starts these workflows. Returns each run's number in its repository and in its workflow.
+pub fn numbers_of_push(cluster: &mut Cluster, id: u128, paths: &[&str]) -> Vec<(u64, u64)> {
+    let mut runs = Vec::new();
+    for (run_id, path) in (id * 10..).zip(paths) {
+        runs.push(NewRun { path: (*path).to_owned(), ..run(run_id, vec![NewJob::named("a")]) });
+    }
+    accept(cluster, id);
+    cluster.expand(DeliveryId(id), runs.clone(), None);
+
+    let records = runs.iter().map(|new| cluster.state.runs.get(&new.id).expect("it is there"));
+    records.map(|run| (run.number, run.workflow_run_number())).collect()
+}
+
 #[test]
-fn runs_are_numbered_for_each_workflow_without_reusing_numbers() {
+fn runs_are_numbered_for_each_workflow() {
     let mut cluster = Cluster::new();
-    let push = |cluster: &mut Cluster, id: u128, paths: &[&str]| {
-        accept(cluster, id);
-        let made = |(n, path): (usize, &&str)| {
-            let path = (*path).to_owned();
-            NewRun { path, ..run(id * 10 + n as u128, vec![NewJob::named("a")]) }
-        };
-        cluster.expand(DeliveryId(id), paths.iter().enumerate().map(made).collect(), None);
-    };
-    let numbers = |cluster: &Cluster, id: u128| {
-        let run = cluster.state.runs.get(&RunId(id)).expect("it is there");
-        (run.number, run.workflow_run_number())
-    };
-    push(&mut cluster, 1, &["a.yml", "b.yml"]);
-    assert_eq!((numbers(&cluster, 10), numbers(&cluster, 11)), ((1, 1), (2, 2)));
-    cluster.register(node_facts(NODE.0, "0.2.0"));
-    cluster.done(state_machine::RaiseRelease { to: Release::SECOND });
-    push(&mut cluster, 2, &["a.yml", "b.yml"]);
-    push(&mut cluster, 3, &["b.yml"]);
-    assert_eq!(
-        (numbers(&cluster, 20), numbers(&cluster, 21), numbers(&cluster, 30)),
-        ((3, 3), (4, 3), (5, 4))
-    );
+    assert_eq!(numbers_of_push(&mut cluster, 1, &["a.yml", "b.yml"]), [(1, 1), (2, 1)]);
+    assert_eq!(numbers_of_push(&mut cluster, 2, &["b.yml"]), [(3, 2)]);
+
     // A repository that is registered now begins with 1.
     cluster.done(state_machine::RemoveRepo { id: REPO });
     assert_eq!(cluster.state.workflow_runs.len(), 0);
@@ -166,7 +144,7 @@ fn runs_are_numbered_for_each_workflow_without_reusing_numbers() {
 
 #[test]
 fn a_run_of_a_fork_is_not_ended_by_a_newer_one_that_nobody_approved() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     for id in [1, 2] {
         let event = Event {
             git_ref: "refs/pull/7/head".to_owned(),
@@ -185,7 +163,7 @@ fn a_run_of_a_fork_is_not_ended_by_a_newer_one_that_nobody_approved() {
 
 #[test]
 fn a_delivery_whose_node_is_lost_keeps_its_place() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     accept(&mut cluster, 1);
     let accepted = cluster.now;
     cluster.done(state_machine::AssignExpansion { delivery: DeliveryId(1), node: NODE });

@@ -21,10 +21,10 @@ fn at(nodes: &[u64]) -> Vec<CopyLocation> {
 
 /// Nodes in these zones. The first one runs the jobs `a` and `b`.
 fn running(zones: &[&str]) -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     for (n, zone) in (1..).zip(zones) {
         let labels = [format!("zone={zone}")].into_iter().collect();
-        cluster.register(NodeRegistration { labels, ..node_facts(n, "0.2.0") });
+        cluster.register(NodeRegistration { labels, ..node_facts(n) });
     }
     let jobs = ["a", "b"].map(|name| NewJob { retry: Retry::only_on_loss(3), ..NewJob::named(name) });
     cluster.push(vec![run(1, jobs.into())]);
@@ -168,7 +168,6 @@ fn reused_artifact_counts_once_and_outlives_its_first_run() {
 #[test]
 fn only_output_without_any_copy_is_forgotten() {
     let mut cluster = running(&["a", "b"]);
-    cluster.state.release = domain::Release::THIRD;
     let lost = upload(&cluster, job(1, 0), "lost", 1);
     let attempt = AttemptId { job: job(1, 0), number: 1 };
     cluster.done(lost);

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use cluster_state::{Unavailability, UnavailableNodes, WaitExplainer};
-use domain::{NewJob, NodeId, Outcome, PoolSettings, Release, Requirements, Timestamp};
+use domain::{NewJob, NodeId, Outcome, Requirements, Timestamp};
 use planner::Scaler;
 use state_machine::{
-    AnnounceTraits, AttemptReport, Command, ForgetMachine, NodeRegistration, Progress, PutPool, RetireMachine,
+    AnnounceTraits, AttemptReport, Command, ForgetMachine, Progress, PutPool, RetireMachine,
 };
 
 use crate::pools::{fail, growth, queue};
@@ -14,12 +14,6 @@ use crate::support::workers::{announcement, job_for, job_requiring, join, name, 
 use crate::support::{Cluster, START};
 
 const MINUTE: u64 = 60_000;
-
-fn with_pool(settings: PoolSettings) -> Cluster {
-    let mut cluster = Cluster::with_pools([settings]);
-    cluster.state.release = Release::FOURTH;
-    cluster
-}
 
 fn announce(cluster: &mut Cluster, number: u64, architecture: &str) {
     let mut own: AnnounceTraits = announcement(number, &pool("a", 1));
@@ -31,7 +25,7 @@ fn announce(cluster: &mut Cluster, number: u64, architecture: &str) {
 fn boot(cluster: &mut Cluster, number: u64, architecture: &str) {
     cluster.add_machines("a", &[number]);
     cluster.done(join(number, number));
-    cluster.register(NodeRegistration { version: "0.4.0".to_owned(), ..registration(number, &pool("a", 1)) });
+    cluster.register(registration(number, &pool("a", 1)));
     announce(cluster, number, architecture);
 }
 
@@ -87,7 +81,7 @@ fn one_machine_shows_that_the_others_would_take_no_job() {
         (job_requiring("a", "name == ''"), "name =="),
         (NewJob { requirements, ..job_for("a") }, "gpu"),
     ] {
-        let mut cluster = with_pool(with_gpu.clone());
+        let mut cluster = Cluster::with_pools([with_gpu.clone()]);
         queue(&mut cluster, 5, &job);
         assert_eq!(growth(&cluster), "a+1");
         boot(&mut cluster, 2, "amd64");
@@ -105,7 +99,7 @@ fn one_machine_shows_that_the_others_would_take_no_job() {
 
 #[test]
 fn pool_grows_for_what_its_machines_have_although_its_settings_do_not() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     queue(&mut cluster, 3, &job_requiring("a", "arch == arm64"));
     assert_eq!(growth(&cluster), "");
     sample(&mut cluster, 2, "arm64");
@@ -114,7 +108,7 @@ fn pool_grows_for_what_its_machines_have_although_its_settings_do_not() {
 
 #[test]
 fn next_machine_has_another_name_than_the_last() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     sample(&mut cluster, 2, "amd64");
     queue(&mut cluster, 2, &job_requiring("a", "name == n2"));
     assert_eq!(growth(&cluster), "");
@@ -124,7 +118,7 @@ fn next_machine_has_another_name_than_the_last() {
 
 #[test]
 fn waiting_job_has_the_machines_checked_ever_more_rarely() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     queue(&mut cluster, 5, &job_requiring("a", "arch != amd64"));
     sample(&mut cluster, 2, "amd64");
     for (number, minutes) in [(3, 15), (4, 30), (5, 60), (6, 120)] {
@@ -138,7 +132,7 @@ fn waiting_job_has_the_machines_checked_ever_more_rarely() {
 
 #[test]
 fn setting_a_pool_checks_its_machines_and_other_settings_forget_them() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     sample(&mut cluster, 2, "amd64");
     queue(&mut cluster, 5, &job_requiring("a", "arch != amd64"));
     cluster.done(PutPool(pool("a", 1).into()));
@@ -151,7 +145,7 @@ fn setting_a_pool_checks_its_machines_and_other_settings_forget_them() {
 
 #[test]
 fn odd_machine_does_not_stop_a_pool_but_three_do() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     queue(&mut cluster, 2, &job_requiring("a", "arch != amd64"));
     sample(&mut cluster, 2, "arm64");
     sample(&mut cluster, 3, "amd64");
@@ -166,7 +160,7 @@ fn odd_machine_does_not_stop_a_pool_but_three_do() {
 
 #[test]
 fn machine_cannot_change_what_its_pool_has_learned() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     boot(&mut cluster, 2, "amd64");
     (0..3).for_each(|_| announce(&mut cluster, 2, "arm64"));
     hand_back(&mut cluster, 2);
@@ -177,7 +171,7 @@ fn machine_cannot_change_what_its_pool_has_learned() {
 #[test]
 fn unfit_machine_is_no_room_and_is_replaced() {
     for absence in [Unavailability::NoOffer, Unavailability::Resting] {
-        let mut cluster = with_pool(pool("a", 1));
+        let mut cluster = Cluster::with_pools([pool("a", 1)]);
         let mut scaler = Scaler::default();
         boot(&mut cluster, 2, "amd64");
         queue(&mut cluster, 1, &job_for("a"));
@@ -195,7 +189,7 @@ fn unfit_machine_is_no_room_and_is_replaced() {
 
 #[test]
 fn machine_that_becomes_unfit_after_work_is_replaced_without_a_pause() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     let mut scaler = Scaler::default();
     boot(&mut cluster, 2, "amd64");
     queue(&mut cluster, 1, &job_for("a"));
@@ -208,7 +202,7 @@ fn machine_that_becomes_unfit_after_work_is_replaced_without_a_pause() {
 
 #[test]
 fn fit_machine_that_is_given_no_job_fails_at_its_start_timeout() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     let mut scaler = Scaler::default();
     boot(&mut cluster, 2, "amd64");
     queue(&mut cluster, 1, &job_for("a"));
@@ -218,7 +212,7 @@ fn fit_machine_that_is_given_no_job_fails_at_its_start_timeout() {
 
 #[test]
 fn pause_after_paid_machines_grows_to_hours_until_one_starts_a_job() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     queue(&mut cluster, 5, &job_for("a"));
     for round in 0..16 {
         boot(&mut cluster, 2 + round, "amd64");
@@ -236,7 +230,7 @@ fn pause_after_paid_machines_grows_to_hours_until_one_starts_a_job() {
 
 #[test]
 fn jobs_that_are_lost_before_their_start_cause_no_long_pause() {
-    let mut cluster = with_pool(pool("a", 1));
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
     queue(&mut cluster, 20, &job_for("a"));
     for number in 2..12 {
         boot(&mut cluster, number, "amd64");
@@ -246,17 +240,4 @@ fn jobs_that_are_lost_before_their_start_cause_no_long_pause() {
         let end = cluster.now + 5001;
         assert_eq!(growth(cluster.at(end)), "a+1");
     }
-}
-
-#[test]
-fn cluster_of_release_0_3_stores_nothing_new_and_pauses_instead() {
-    let mut cluster = Cluster::with_pools([pool("a", 1)]);
-    let mut scaler = Scaler::default();
-    queue(&mut cluster, 1, &job_requiring("a", "arch != amd64"));
-    boot(&mut cluster, 2, "amd64");
-    let retired = [0, 5 * MINUTE].map(|millis| failures(cluster.at(START + millis), &mut scaler, None));
-    assert_eq!(retired, [vec![], vec![Some("it suited none of the waiting jobs".to_owned())]]);
-    fail(&mut cluster, 2);
-    let stored = cluster.state.pools.get(&"a".to_owned()).unwrap();
-    assert_eq!((stored.failed_rounds, *stored.wasted_rounds, stored.samples.len()), (1, 0, 0));
 }

@@ -125,11 +125,12 @@ fn rounds_are_limited_in_size_and_a_cooldown_apart() {
 }
 
 #[test]
-fn pause_doubles_with_each_failed_round_until_a_machine_takes_a_job() {
-    for millis_to_fail in [0, 600_000] {
+fn pause_doubles_with_each_failed_round_until_a_machine_starts_a_job() {
+    // A machine that fails late was paid for, so its pauses keep growing.
+    for (millis_to_fail, last_pauses) in [(0, [300, 300]), (600_000, [320, 640])] {
         let mut cluster = Cluster::with_pools([pool("a", 1)]);
         queue(&mut cluster, 5, &job_for("cloud"));
-        for seconds in [5, 10, 20, 40, 80, 160, 300, 300] {
+        for seconds in [5, 10, 20, 40, 80, 160].into_iter().chain(last_pauses) {
             cluster.add_machines("a", &[2, 3]);
             cluster.now += millis_to_fail;
             cluster.done(ReportPool { pool: "a".to_owned(), why: "cannot list".to_owned() });
@@ -141,6 +142,10 @@ fn pause_doubles_with_each_failed_round_until_a_machine_takes_a_job() {
         cluster.add_machines("a", &[4]);
         cluster.boot(4);
         cluster.place_all();
+        let (held, _) = cluster.state.expected_attempts(NodeId(4)).next().expect("it has a job");
+        let attempt = domain::AttemptId { job: held.job, number: held.number };
+        let what = state_machine::Progress::Started { at: Timestamp(cluster.now) };
+        cluster.done(state_machine::AttemptReport { attempt, fence: held.fence, node: NodeId(4), what });
         assert_eq!(growth(&cluster), "a+4");
     }
 }

@@ -91,7 +91,7 @@ fn order_counts_only_where_patterns_overlap() {
 #[test]
 fn empty_list_of_protected_refs_trusts_what_the_forge_protects() {
     let with_refs = |refs: &str, version| {
-        let mut state = Cluster::of_fourth_release().state;
+        let mut state = Cluster::new().state;
         state.repos.update(&REPO, |repo| {
             repo.trust.protected_refs = list(refs);
             *repo.trust.forge_protected_branches = list("stable");

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::{WaitExplainer, WaitReason};
 use domain::{
     Allowance, BootId, CacheEntry, Capacity, DeliveryId, JobState, Labels, Limits, NewJob, NodeContents,
-    NodeId, NodeProperties, Outcome, Policy, Release, Reply, RepoGroup, RepoId, Requirements, Resources,
-    Retry, RunId, Scope, Strategy, Timestamp,
+    NodeId, NodeProperties, Outcome, Policy, Reply, RepoGroup, RepoId, Requirements, Resources, Retry, RunId,
+    Scope, Strategy, Timestamp,
 };
 use planner::Planner;
 use state_machine::{AnnounceContents, AnnounceTraits, FreeSlot, NodeRegistration, PutPolicy, Reserve};
@@ -21,12 +21,10 @@ const NONE: [u128; 0] = [];
 
 /// Each node has this many slots and CPUs.
 fn cluster(nodes: u64, slots: u16) -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     let capacity =
         Capacity { resources: Resources { cpu_millis: u32::from(slots) * 1000, memory_mib: 1000 }, slots };
-    (1..=nodes).for_each(|node| {
-        cluster.register(NodeRegistration { capacity, ..support::node_facts(node, "0.2.0") })
-    });
+    (1..=nodes).for_each(|node| cluster.register(NodeRegistration { capacity, ..support::node_facts(node) }));
     cluster.reply(support::put_named_repo(OTHER, "o/other"));
     cluster
 }
@@ -188,7 +186,7 @@ fn a_push_takes_the_open_jobs_of_unapproved_runs_and_of_the_run_that_it_cancels(
 fn labels_give_an_attribute_several_values() {
     let mut cluster = cluster(1, 1);
     let labels = Labels::from_iter(["linux", "java", "java=17", "java=21"]);
-    cluster.register(NodeRegistration { labels, ..support::node_facts(2, "0.2.0") });
+    cluster.register(NodeRegistration { labels, ..support::node_facts(2) });
     cluster.add(REPO, [1], &asking(|it| it.require = "java == 17 && java > 20".parse().ok()));
     assert_eq!(cluster.planned_nodes(), [2]);
 }
@@ -375,14 +373,8 @@ fn a_planner_that_has_forgotten_shapes_plans_like_a_new_one() {
 }
 
 #[test]
-fn requirements_wait_for_the_second_release() {
-    let needy = asking(|it| it.disk_mib = 1);
-    assert_eq!(support::submit(run(1, vec![needy])).since(), Release::SECOND);
-}
-
-#[test]
 fn entry_for_an_exact_name_ends_with_its_repository() {
-    let mut cluster = crate::support::Cluster::of_fourth_release();
+    let mut cluster = crate::support::Cluster::new();
     let mut policy = domain::Policy::default();
     policy
         .repos

@@ -1,17 +1,13 @@
 //! Which repositories need a job's `permissions` for reads.
 
 use cluster_state::ReadPermission;
-use domain::{Edition, NewJob, Release, VerifiedFacts};
-use state_machine::{RaiseRelease, SwitchEdition};
+use domain::{NewJob, VerifiedFacts};
 
-use crate::support::{Cluster, NODE, REPO, job, node_facts, run};
+use crate::support::{Cluster, job, run};
 
 #[test]
 fn read_is_refused_only_in_a_repository_that_is_known_to_be_private() {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    cluster.done(SwitchEdition { to: Edition::V0_5, includes_cluster: false, repos: vec![REPO] });
+    let mut cluster = Cluster::new();
     let mut missing = |id: u128, is_private: Option<bool>| {
         let reader = NewJob { contexts: r#"{"permissions":{}}"#.to_owned(), ..NewJob::named("a") };
         let facts = VerifiedFacts { is_private: is_private.into(), ..VerifiedFacts::none() };

@@ -6,59 +6,52 @@ use std::sync::Arc;
 use cluster_state::RefMove;
 use domain::MoveFinding::{Filtered, Late, Skipped, Unread};
 use domain::{
-    Delivery, DeliveryId, Edition, Event, EventKind, JobState, MAX_REF_STEPS, MoveFacts, MoveFinding, NewJob,
-    NewRun, Release, Reply, RunId, Timestamp, limits,
+    Delivery, DeliveryId, Event, EventKind, MAX_REF_STEPS, MoveFacts, MoveFinding, NewRun, Reply, RunId,
+    Timestamp, limits,
 };
-use state_machine::{CancelDelivery, Command, ExpandDelivery, MoveRefs, RaiseRelease, SwitchEdition};
+use state_machine::{CancelDelivery, Command, ExpandDelivery, MoveRefs};
 
-use crate::support::{Cluster, MAIN, NODE, REPO, accept, expanded, node_facts, push_to_main, run};
+use crate::support::{Cluster, MAIN, REPO, accept, expanded, push_to_main};
 
 const PULL: &str = "refs/pull/7/head";
 
-fn upgrade(cluster: &mut Cluster) {
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-}
-
 /// A repository whose first list has had `main` at the commit `a`.
-fn cluster_in(edition: Edition) -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    upgrade(&mut cluster);
-    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
+fn with_list() -> Cluster {
+    let mut cluster = Cluster::new();
     assert_eq!(poll(&mut cluster, &[(MAIN, "a")]), []);
     cluster
 }
 
-fn push(before: &str, commit: &str) -> Event {
+pub fn push(before: &str, commit: &str) -> Event {
     Event { before: before.to_owned(), commit: commit.to_owned(), sender: "ada".to_owned(), ..push_to_main() }
 }
 
-fn creation(git_ref: &str, commit: &str) -> Event {
+pub fn creation(git_ref: &str, commit: &str) -> Event {
     Event { git_ref: git_ref.to_owned(), ref_move: Some(Arc::default()).into(), ..push("", commit) }
 }
 
 /// Sends a webhook with a new key. Returns its delivery, if that waits for its expansion.
-fn send(cluster: &mut Cluster, body: u8, event: Event) -> Option<DeliveryId> {
+pub fn send(cluster: &mut Cluster, body: u8, event: Event) -> Option<DeliveryId> {
     let id = u128::from(cluster.index);
     let reply = cluster.reply(accept(id, &format!("gitea:{id}"), body, event));
     assert!(matches!(reply, Reply::Delivery { .. }));
     Some(DeliveryId(id)).filter(|id| cluster.state.pending_deliveries.contains(id))
 }
 
-fn build(cluster: &mut Cluster, body: u8, event: Event, finding: MoveFinding) {
+pub fn build(cluster: &mut Cluster, body: u8, event: Event, finding: MoveFinding) {
     let id = send(cluster, body, event).expect("it is new");
     expand(cluster, id, finding);
 }
 
-fn delivery(cluster: &Cluster, id: DeliveryId) -> Delivery {
+pub fn delivery(cluster: &Cluster, id: DeliveryId) -> Delivery {
     cluster.state.deliveries.get(&id).expect("it is there").clone()
 }
 
-fn expand(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding) {
+pub fn expand(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding) {
     expand_into(cluster, id, finding, Vec::new());
 }
 
-fn expand_into(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding, runs: Vec<NewRun>) {
+pub fn expand_into(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding, runs: Vec<NewRun>) {
     let Event { commit, git_ref, .. } = (*delivery(cluster, id).event).clone();
     let Command::ExpandDelivery(usual) = expanded(cluster.assign(id), runs, None, None) else {
         unreachable!()
@@ -66,7 +59,7 @@ fn expand_into(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding, runs
     cluster.done(ExpandDelivery { commit, git_ref, finding: finding.into(), ..usual });
 }
 
-fn record(cluster: &mut Cluster, moves: Vec<RefMove>) {
+pub fn record(cluster: &mut Cluster, moves: Vec<RefMove>) {
     cluster.done(MoveRefs { repo: REPO, moves, deliveries: Vec::new() });
 }
 
@@ -81,7 +74,7 @@ fn find(cluster: &mut Cluster, change: RefMove, event: Event) -> DeliveryId {
 }
 
 /// Returns the deliveries that a list causes.
-fn poll(cluster: &mut Cluster, refs: &[(&str, &str)]) -> Vec<DeliveryId> {
+pub fn poll(cluster: &mut Cluster, refs: &[(&str, &str)]) -> Vec<DeliveryId> {
     let listed = BTreeMap::from_iter(refs.iter().map(|&(name, commit)| (name.to_owned(), commit.to_owned())));
     let comparison = cluster.state.compare_refs(REPO, &listed);
     record(cluster, comparison.known);
@@ -104,7 +97,7 @@ fn commits(cluster: &Cluster) -> String {
 
 #[test]
 fn move_stays_built_after_its_delivery_and_keys_are_gone() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     build(cluster, 1, push("a", "b"), Filtered);
     cluster.now += limits::KEY_WINDOW_MILLIS / 2;
     record(cluster, Vec::new());
@@ -116,7 +109,7 @@ fn move_stays_built_after_its_delivery_and_keys_are_gone() {
 
 #[test]
 fn late_webhooks_neither_move_the_head_back_nor_build_it_again() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     let found = poll(cluster, &[(MAIN, "d")])[0];
     expand(cluster, found, Filtered);
     let late = send(cluster, 1, push("b", "c")).expect("only git can place it");
@@ -130,7 +123,7 @@ fn late_webhooks_neither_move_the_head_back_nor_build_it_again() {
 
 #[test]
 fn stale_list_leaves_the_head_where_it_is() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     build(cluster, 1, push("a", "b"), Filtered);
     for finding in [Late, Unread] {
         let stale = poll(cluster, &[(MAIN, "a")])[0];
@@ -142,7 +135,7 @@ fn stale_list_leaves_the_head_where_it_is() {
 
 #[test]
 fn force_pushes_back_and_forth_are_each_built_and_the_history_stays_short() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     for _ in 0..MAX_REF_STEPS {
         build(cluster, 1, push("a", "b"), Filtered);
         assert_eq!(send(cluster, 1, push("a", "b")), None);
@@ -153,7 +146,7 @@ fn force_pushes_back_and_forth_are_each_built_and_the_history_stays_short() {
 
 #[test]
 fn filters_see_lost_cancelled_and_failed_pushes() {
-    let cluster = &mut cluster_in(Edition::V0_4);
+    let cluster = &mut with_list();
     let cancelled = send(cluster, 1, push("b", "c")).expect("it is new");
     assert_eq!(cluster.state.filter_base(&delivery(cluster, cancelled)), Some("a"));
     cluster.done(CancelDelivery { delivery: cancelled, sender: "ada".to_owned() });
@@ -168,33 +161,29 @@ fn filters_see_lost_cancelled_and_failed_pushes() {
 }
 
 #[test]
-fn filters_see_a_skipped_push_only_in_the_new_edition() {
-    for (edition, base) in [(Edition::V0_4, None), (Edition::V0_5, Some("a"))] {
-        let cluster = &mut cluster_in(edition);
-        build(cluster, 1, push("a", "b"), Skipped);
-        let next = send(cluster, 2, push("b", "c")).expect("it is new");
-        assert_eq!(cluster.state.filter_base(&delivery(cluster, next)), base);
-    }
+fn filters_see_a_skipped_push() {
+    let cluster = &mut with_list();
+    build(cluster, 1, push("a", "b"), Skipped);
+    let next = send(cluster, 2, push("b", "c")).expect("it is new");
+    assert_eq!(cluster.state.filter_base(&delivery(cluster, next)), Some("a"));
 }
 
 #[test]
 fn ref_that_returns_is_built_only_at_another_commit() {
-    for edition in [Edition::V0_4, Edition::V0_5] {
-        let cluster = &mut cluster_in(edition);
-        poll(cluster, &[]);
-        assert_eq!(cluster.state.head_of(REPO, MAIN), None);
-        assert_eq!(poll(cluster, &[(MAIN, "a")]), []);
-        assert_eq!(cluster.state.head_of(REPO, MAIN), Some("a"));
-        assert_eq!(send(cluster, 1, creation(MAIN, "a")).is_some(), edition == Edition::V0_4);
-        poll(cluster, &[]);
-        assert_eq!(poll(cluster, &[(MAIN, "b")]).len(), 1);
-    }
+    let cluster = &mut with_list();
+    poll(cluster, &[]);
+    assert_eq!(cluster.state.head_of(REPO, MAIN), None);
+    assert_eq!(poll(cluster, &[(MAIN, "a")]), []);
+    assert_eq!(cluster.state.head_of(REPO, MAIN), Some("a"));
+    assert_eq!(send(cluster, 1, creation(MAIN, "a")), None);
+    poll(cluster, &[]);
+    assert_eq!(poll(cluster, &[(MAIN, "b")]).len(), 1);
 }
 
 #[test]
-fn burst_of_tag_webhooks_is_held_in_the_new_edition() {
-    for (edition, count, held) in [(Edition::V0_5, 3, 0), (Edition::V0_5, 4, 4), (Edition::V0_4, 4, 0)] {
-        let cluster = &mut cluster_in(edition);
+fn burst_of_tag_webhooks_is_held() {
+    for (count, held) in [(3, 0), (4, 4)] {
+        let cluster = &mut with_list();
         for number in 0..count {
             send(cluster, number, creation(&format!("refs/tags/v{number}"), "a"));
         }
@@ -207,7 +196,7 @@ fn burst_of_tag_webhooks_is_held_in_the_new_edition() {
 
 #[test]
 fn label_does_not_stand_in_for_a_lost_move() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     let opened = Event { kind: EventKind::PullRequest, ..creation(PULL, "b") };
     let labeled = Event { commit: "c".to_owned(), ref_move: None.into(), ..opened.clone() };
     build(cluster, 1, opened, Filtered);
@@ -217,7 +206,7 @@ fn label_does_not_stand_in_for_a_lost_move() {
 
 #[test]
 fn finished_run_of_a_pull_request_learns_the_pusher_of_its_own_branch() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     let facts = MoveFacts { branch: "refs/heads/topic".to_owned(), ..MoveFacts::default() };
     let event =
         Event { kind: EventKind::PullRequest, ref_move: Some(Arc::new(facts)).into(), ..push("", "c") };
@@ -230,21 +219,8 @@ fn finished_run_of_a_pull_request_learns_the_pusher_of_its_own_branch() {
 }
 
 #[test]
-fn upgrade_keeps_the_last_list_and_the_webhooks_since() {
-    let cluster = &mut Cluster::of_fourth_release();
-    let listed = |name: &str| RefMove { git_ref: name.into(), from: None, to: Some("a".into()) };
-    record(cluster, vec![listed(MAIN), listed("refs/tags/v1"), RefMove::end_of_first_list()]);
-    build(cluster, 1, push("a", "b"), Unread);
-    assert!(cluster.state.ref_histories.is_empty());
-    upgrade(cluster);
-    assert_eq!(cluster.state.seen_refs_of(REPO).count(), 0);
-    assert_eq!(poll(cluster, &[(MAIN, "b"), ("refs/tags/v1", "a")]), []);
-    assert_eq!(poll(cluster, &[(MAIN, "c"), ("refs/tags/v1", "a")]).len(), 1);
-}
-
-#[test]
 fn deleted_branches_are_forgotten_beyond_the_limit() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     let branch = |number| RefMove {
         git_ref: format!("refs/heads/b{number}").into(),
         from: None,
@@ -261,9 +237,7 @@ fn deleted_branches_are_forgotten_beyond_the_limit() {
 
 #[test]
 fn refs_that_no_list_covers_are_forgotten_without_their_deletion() {
-    let mut without_lists = Cluster::of_fourth_release();
-    upgrade(&mut without_lists);
-    for (mut cluster, prefix) in [(without_lists, "refs/heads"), (cluster_in(Edition::V0_5), "refs/pull")] {
+    for (mut cluster, prefix) in [(Cluster::new(), "refs/heads"), (with_list(), "refs/pull")] {
         let listed = cluster.state.ref_histories.len();
         let new_ref = |number| RefMove {
             git_ref: format!("{prefix}/{number}/head").into(),
@@ -281,7 +255,7 @@ fn refs_that_no_list_covers_are_forgotten_without_their_deletion() {
 fn waiting_delivery_is_overtaken_only_by_a_move_with_runs() {
     // The longer wait pushes the delivery's own move out of the history.
     for skipped in [1, MAX_REF_STEPS as u8] {
-        let cluster = &mut cluster_in(Edition::V0_5);
+        let cluster = &mut with_list();
         let waiting = send(cluster, 100, push("a", "0")).expect("it is new");
         let waiting = delivery(cluster, waiting);
         for number in 0..skipped {
@@ -301,22 +275,20 @@ fn waiting_delivery_is_overtaken_only_by_a_move_with_runs() {
 }
 
 #[test]
-fn same_move_with_another_body_is_built_once_in_the_new_edition() {
-    for edition in [Edition::V0_4, Edition::V0_5] {
-        let cluster = &mut cluster_in(edition);
-        for (body, event) in [(1, push("a", "b")), (3, creation("refs/tags/v1", "b"))] {
-            build(cluster, body, event.clone(), Filtered);
-            assert_eq!(send(cluster, body + 1, event).is_some(), edition == Edition::V0_4);
-        }
-        for body in [5, 6] {
-            assert!(send(cluster, body, push("", "b")).is_some(), "a script asks for a build");
-        }
+fn same_move_with_another_body_is_built_once() {
+    let cluster = &mut with_list();
+    for (body, event) in [(1, push("a", "b")), (3, creation("refs/tags/v1", "b"))] {
+        build(cluster, body, event.clone(), Filtered);
+        assert_eq!(send(cluster, body + 1, event), None);
+    }
+    for body in [5, 6] {
+        assert!(send(cluster, body, push("", "b")).is_some(), "a script asks for a build");
     }
 }
 
 #[test]
 fn list_that_stays_stale_is_recognized_and_crowds_out_no_move() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     build(cluster, 1, push("a", "b"), Filtered);
     let back = RefMove { git_ref: MAIN.into(), from: Some("b".into()), to: Some("a".into()) };
     assert!(!cluster.state.was_stale(REPO, &back));
@@ -330,7 +302,7 @@ fn list_that_stays_stale_is_recognized_and_crowds_out_no_move() {
 
 #[test]
 fn feed_names_the_pusher_of_a_listed_move_and_builds_only_new_ones() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut with_list();
     let found = poll(cluster, &[(MAIN, "b")])[0];
     let known = cluster.reply(accept(1001, "gitea:feed-1", 1, push("a", "b")));
     assert_eq!(known, Reply::Delivery { id: found, duplicate: true });
@@ -343,7 +315,7 @@ fn feed_names_the_pusher_of_a_listed_move_and_builds_only_new_ones() {
 
 #[test]
 fn move_back_to_the_head_is_compared_with_one_that_seems_late() {
-    let mut cluster = cluster_in(Edition::V0_5);
+    let mut cluster = with_list();
     let undone = send(&mut cluster, 1, push("a", "b")).unwrap();
     send(&mut cluster, 3, push("a", "c")).unwrap();
     expand(&mut cluster, undone, Late);
@@ -352,65 +324,34 @@ fn move_back_to_the_head_is_compared_with_one_that_seems_late() {
     assert!(newer.iter().any(|step| &*step.commit == "c"));
 }
 
-#[test]
-fn filters_see_a_push_that_is_cancelled_after_the_upgrade() {
-    let mut cluster = Cluster::of_fourth_release();
-    let cancelled = send(&mut cluster, 1, push("a", "b")).unwrap();
-    let next = send(&mut cluster, 2, push("b", "c")).unwrap();
-    upgrade(&mut cluster);
-    cluster.done(CancelDelivery { delivery: cancelled, sender: "ada".to_owned() });
-    assert_eq!(cluster.state.filter_base(&delivery(&cluster, next)), Some("a"));
-}
-
 /// Sends the webhook of the move from `a` to `b` with an id of the present time, as a node makes it.
-fn send_now(cluster: &mut Cluster) -> Option<DeliveryId> {
+pub fn send_now(cluster: &mut Cluster) -> Option<DeliveryId> {
     let id = DeliveryId::from_parts(Timestamp(cluster.now), cluster.index.into());
     cluster.reply(accept(id.0, &format!("gitea:{id}"), 1, push("a", "b")));
     cluster.state.pending_deliveries.contains(&id).then_some(id)
 }
 
-fn upgrade_to_sixth_release(cluster: &mut Cluster) {
-    cluster.register(node_facts(NODE.0, "0.6.0"));
-    cluster.done(RaiseRelease { to: Release::SIXTH });
-}
-
 /// Two steps of this size pass a day. One larger step would count as a jump of the clock.
-fn pass_fourteen_hours(cluster: &mut Cluster) {
+pub fn pass_fourteen_hours(cluster: &mut Cluster) {
     cluster.now += 14 * 3_600_000;
     record(cluster, Vec::new());
 }
 
 #[test]
-fn body_counts_for_a_day_before_the_new_edition() {
-    for (edition, has_agreed, is_built_again) in
-        [(Edition::V0_4, true, true), (Edition::V0_4, false, false), (Edition::V0_5, true, false)]
-    {
-        let cluster = &mut cluster_in(edition);
-        if has_agreed {
-            upgrade_to_sixth_release(cluster);
-        }
-        let first = send_now(cluster).expect("it is new");
-        expand(cluster, first, Filtered);
+fn body_counts_for_longer_than_a_day() {
+    let cluster = &mut with_list();
+    let first = send_now(cluster).expect("it is new");
+    expand(cluster, first, Filtered);
 
+    for _ in 0..2 {
         pass_fourteen_hours(cluster);
-        assert_eq!(send_now(cluster), None);
-
-        pass_fourteen_hours(cluster);
-        let again = send_now(cluster);
-        assert_eq!(again.is_some(), is_built_again, "{edition}, {has_agreed}");
-        assert_eq!(send_now(cluster), None);
-        if let Some(again) = again {
-            assert_eq!(cluster.state.possibly_newer_steps(&delivery(cluster, again)), Some(Vec::new()));
-            expand_into(cluster, again, Filtered, vec![run(1, vec![NewJob::named("test")])]);
-            assert_eq!(cluster.states(1), [JobState::Queued]);
-        }
+        assert_eq!([send_now(cluster), send_now(cluster)], [None; 2]);
     }
 }
 
 #[test]
 fn polled_push_is_not_built_again_by_two_copies_of_its_webhook() {
-    let cluster = &mut cluster_in(Edition::V0_4);
-    upgrade_to_sixth_release(cluster);
+    let cluster = &mut with_list();
     let found = poll(cluster, &[(MAIN, "b")])[0];
     expand(cluster, found, Filtered);
 

@@ -7,31 +7,18 @@ use std::sync::Arc;
 use cluster_state::{ClusterState, RerunScope};
 use domain::Outcome::{Cancelled, Failed, Succeeded};
 use domain::{
-    Condition, ConnectionKind, ConnectionSettings, DeliveryId, Edition, Event, EventKind, Fence, NewJob,
-    NewRun, NotificationRule, NotificationTarget, Outcome, PersonId, Profile, Release, Right, RunId, Sealed,
-    Shadow, TokenId, Trial, limits, person_as_rule,
+    Condition, ConnectionKind, ConnectionSettings, DeliveryId, Event, EventKind, Fence, NewJob, NewRun,
+    NotificationRule, NotificationTarget, Outcome, PersonId, Profile, Right, RunId, Sealed, Shadow, TokenId,
+    Trial, limits, person_as_rule,
 };
-use state_machine::{
-    AcceptTrial, Command, DeleteRun, ForgetRuns, PutConnection, PutRule, RaiseRelease, SetShadow, SignIn,
-    SwitchEdition,
-};
+use state_machine::{AcceptTrial, Command, DeleteRun, ForgetRuns, PutConnection, PutRule, SetShadow, SignIn};
 
-use crate::support::{
-    Cluster, MAIN, NODE, REPO, accept, expanded, job, node_facts, put_environment, rerun, run,
-};
+use crate::support::{Cluster, MAIN, REPO, accept, expanded, job, put_environment, rerun, run};
 
-const PATH: &str = "ci.yml";
+pub const PATH: &str = "ci.yml";
 
-fn upgrade(cluster: &mut Cluster) {
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-}
-
-/// A cluster of the fifth release with the rule `all`.
-fn cluster(edition: Edition) -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    upgrade(&mut cluster);
-    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
+/// Adds the rule `all`.
+pub fn with_rule(mut cluster: Cluster) -> Cluster {
     let rule = NotificationRule {
         repos: Vec::new(),
         branches: Vec::new(),
@@ -45,7 +32,7 @@ fn cluster(edition: Edition) -> Cluster {
     cluster
 }
 
-fn commit(number: u128) -> String {
+pub fn commit(number: u128) -> String {
     format!("{number:040}")
 }
 
@@ -53,16 +40,16 @@ fn event(kind: EventKind, number: u128) -> Event {
     Event { git_ref: MAIN.to_owned(), commit: commit(number), ..Event::new(kind) }
 }
 
-fn push(number: u128) -> Event {
+pub fn push(number: u128) -> Event {
     Event { before: commit(number - 1), ..event(EventKind::Push, number) }
 }
 
-fn begin(cluster: &mut Cluster, id: u128, event: Event, jobs: Vec<NewJob>) {
+pub fn begin(cluster: &mut Cluster, id: u128, event: Event, jobs: Vec<NewJob>) {
     cluster.accept(id, event.clone());
     expand(cluster, id, event.commit, jobs);
 }
 
-fn expand(cluster: &mut Cluster, id: u128, commit: String, jobs: Vec<NewJob>) {
+pub fn expand(cluster: &mut Cluster, id: u128, commit: String, jobs: Vec<NewJob>) {
     let new = NewRun { path: PATH.to_owned(), ..run(id, jobs) };
     let mut command = expanded(cluster.assign(DeliveryId(id)), vec![new], None, None);
     if let Command::ExpandDelivery(expansion) = &mut command {
@@ -71,29 +58,29 @@ fn expand(cluster: &mut Cluster, id: u128, commit: String, jobs: Vec<NewJob>) {
     cluster.done(command);
 }
 
-fn build(cluster: &mut Cluster, id: u128, event: Event, outcome: Outcome) {
+pub fn build(cluster: &mut Cluster, id: u128, event: Event, outcome: Outcome) {
     begin(cluster, id, event, vec![NewJob::named("test")]);
     cluster.finish(job(id, 0), outcome);
 }
 
-fn build_again(cluster: &mut Cluster, id: u128, of: u128, outcome: Outcome) {
+pub fn build_again(cluster: &mut Cluster, id: u128, of: u128, outcome: Outcome) {
     cluster.reply(rerun(id, of, RerunScope::Job(0)).into());
     cluster.finish(job(id, 0), outcome);
 }
 
-fn red_since(cluster: &Cluster) -> Option<u128> {
+pub fn red_since(cluster: &Cluster) -> Option<u128> {
     let verdict = cluster.state.ref_verdict(REPO, PATH, MAIN).unwrap();
     verdict.red_since().map(|commit| commit.parse().unwrap())
 }
 
 /// Returns the run of each pending message, and whether it is an early failure.
-fn told(cluster: &Cluster, rule: &str) -> Vec<(u128, bool)> {
+pub fn told(cluster: &Cluster, rule: &str) -> Vec<(u128, bool)> {
     cluster.state.notifications_of(rule).map(|(id, _)| (id.run.0, *id.is_early)).collect()
 }
 
 #[test]
 fn failure_stands_until_a_later_commit_passes() {
-    let mut cluster = cluster(Edition::V0_5);
+    let mut cluster = with_rule(Cluster::new());
     for (id, outcome) in (1..).zip([Succeeded, Failed, Failed, Cancelled]) {
         build(&mut cluster, id, push(id), outcome);
     }
@@ -110,7 +97,7 @@ fn failure_stands_until_a_later_commit_passes() {
 
 #[test]
 fn first_red_commit_follows_late_results_and_reruns() {
-    let mut cluster = cluster(Edition::V0_5);
+    let mut cluster = with_rule(Cluster::new());
     (1..=4).for_each(|id| begin(&mut cluster, id, push(id), vec![NewJob::named("test")]));
     for (id, outcome, since) in [(4, Failed, 4), (1, Failed, 1), (2, Succeeded, 4), (3, Failed, 3)] {
         cluster.finish(job(id, 0), outcome);
@@ -125,7 +112,7 @@ fn first_red_commit_follows_late_results_and_reruns() {
 
 #[test]
 fn dispatch_does_not_hide_the_failed_push_of_its_commit() {
-    let mut cluster = cluster(Edition::V0_5);
+    let mut cluster = with_rule(Cluster::new());
     build(&mut cluster, 1, push(1), Failed);
     build(&mut cluster, 2, event(EventKind::WorkflowDispatch, 1), Succeeded);
     assert_eq!(red_since(&cluster), Some(1));
@@ -146,7 +133,7 @@ fn has_failed_push(cluster: &Cluster, id: u128) -> bool {
 #[test]
 fn failed_dispatch_or_schedule_turns_the_ref_red_but_not_the_push() {
     for kind in [EventKind::WorkflowDispatch, EventKind::Schedule] {
-        let mut cluster = cluster(Edition::V0_5);
+        let mut cluster = with_rule(Cluster::new());
         build(&mut cluster, 1, push(1), Succeeded);
         build(&mut cluster, 2, event(kind, 1), Failed);
         assert_eq!(red_since(&cluster), Some(1));
@@ -157,7 +144,7 @@ fn failed_dispatch_or_schedule_turns_the_ref_red_but_not_the_push() {
 #[test]
 fn trials_and_shadows_change_nothing_and_tell_nobody() {
     for (real, other) in [(Failed, Succeeded), (Succeeded, Failed)] {
-        let mut cluster = cluster(Edition::V0_5);
+        let mut cluster = with_rule(Cluster::new());
         build(&mut cluster, 1, push(1), real);
         let messages = told(&cluster, "all");
         let trial = AcceptTrial {
@@ -180,59 +167,25 @@ fn trials_and_shadows_change_nothing_and_tell_nobody() {
     }
 }
 
-fn shown_runs(state: &ClusterState) -> Vec<RunId> {
+pub fn shown_runs(state: &ClusterState) -> Vec<RunId> {
     state.ref_verdicts_with_unrecorded(REPO, MAIN).values().map(|verdict| verdict.run).collect()
 }
 
 #[test]
-fn failure_that_left_the_state_before_the_upgrade_is_read_from_an_overlay_and_recovers() {
-    let mut cluster = Cluster::of_fourth_release();
-    build(&mut cluster, 1, push(1), Failed);
-    let old = cluster.state.run_group(&[RunId(1)]);
-    cluster.done(ForgetRuns { runs: vec![RunId(1)] });
-    upgrade(&mut cluster);
-    assert!(shown_runs(&cluster.state).is_empty());
-    let shown_with_old_run = |cluster: &Cluster| {
-        let mut overlay = cluster.state.clone();
-        assert_eq!(overlay.show_group(old.clone()), [RunId(1)]);
-        shown_runs(&overlay)
-    };
-    assert_eq!(shown_with_old_run(&cluster), [RunId(1)]);
+fn failure_is_told_once_and_early() {
+    let mut cluster = with_rule(Cluster::new());
+    begin(&mut cluster, 1, push(1), ["lint", "test", "docs"].map(NewJob::named).into());
+    cluster.finish(job(1, 0), Failed);
+    assert_eq!(told(&cluster, "all").len(), 1);
+    cluster.finish(job(1, 1), Failed);
+    cluster.finish(job(1, 2), Succeeded);
     build(&mut cluster, 2, push(2), Succeeded);
-    assert_eq!(shown_with_old_run(&cluster), [RunId(2)]);
-}
-
-#[test]
-fn result_of_the_fourth_release_becomes_a_verdict() {
-    let mut cluster = Cluster::of_fourth_release();
-    build(&mut cluster, 1, push(1), Succeeded);
-    build(&mut cluster, 2, push(2), Failed);
-    build_again(&mut cluster, 3, 1, Succeeded);
-    assert_eq!(cluster.state.ref_verdict(REPO, PATH, MAIN), None);
-    let shown = cluster.state.ref_verdicts_with_unrecorded(REPO, MAIN);
-    upgrade(&mut cluster);
-    cluster.done(ForgetRuns { runs: vec![RunId(2)] });
-    assert_eq!(cluster.state.ref_verdicts_with_unrecorded(REPO, MAIN), shown);
-    assert_eq!(red_since(&cluster), Some(2));
-}
-
-#[test]
-fn failure_is_told_once_and_early_only_in_the_new_edition() {
-    for (edition, is_early) in [(Edition::V0_4, false), (Edition::V0_5, true)] {
-        let mut cluster = cluster(edition);
-        begin(&mut cluster, 1, push(1), ["lint", "test", "docs"].map(NewJob::named).into());
-        cluster.finish(job(1, 0), Failed);
-        assert_eq!(told(&cluster, "all").len(), usize::from(is_early));
-        cluster.finish(job(1, 1), Failed);
-        cluster.finish(job(1, 2), Succeeded);
-        build(&mut cluster, 2, push(2), Succeeded);
-        assert_eq!(told(&cluster, "all"), [(1, is_early), (2, false)]);
-    }
+    assert_eq!(told(&cluster, "all"), [(1, true), (2, false)]);
 }
 
 #[test]
 fn early_failure_and_the_review_that_it_causes_are_both_told() {
-    let mut cluster = cluster(Edition::V0_5);
+    let mut cluster = with_rule(Cluster::new());
     cluster.reply(put_environment("live", true, None));
     let undo = NewJob {
         needs: vec![0],
@@ -246,7 +199,7 @@ fn early_failure_and_the_review_that_it_causes_are_both_told() {
 }
 
 /// Signs in the maintainer `ada` and the developer `bob`. Returns the names under which their mail waits.
-fn add_people(cluster: &mut Cluster) -> [Arc<str>; 2] {
+pub fn add_people(cluster: &mut Cluster) -> [Arc<str>; 2] {
     let settings = ConnectionSettings {
         kind: ConnectionKind::Gitea,
         url: "https://example.com".to_owned(),
@@ -282,7 +235,7 @@ fn add_people(cluster: &mut Cluster) -> [Arc<str>; 2] {
 
 #[test]
 fn maintainers_stand_in_for_an_unknown_pusher_who_is_told_once_known() {
-    let mut cluster = cluster(Edition::V0_5);
+    let mut cluster = with_rule(Cluster::new());
     let [ada, bob] = add_people(&mut cluster);
     let by = |sender: &str, number| Event { sender: sender.to_owned(), ..push(number) };
     begin(&mut cluster, 1, by("bob", 1), ["lint", "test"].map(NewJob::named).into());
@@ -297,22 +250,4 @@ fn maintainers_stand_in_for_an_unknown_pusher_who_is_told_once_known() {
     assert_eq!(told(&cluster, &ada), [(2, false), (3, false)]);
     assert_eq!(told(&cluster, &bob), [(1, true), (2, false)]);
     assert_eq!(told(&cluster, "all").len(), 3);
-}
-
-#[test]
-fn maintainers_get_mail_in_an_older_edition_once_the_cluster_has_agreed_on_the_sixth_release() {
-    let mut cluster = cluster(Edition::V0_4);
-    let [ada, _] = add_people(&mut cluster);
-    let fail_without_pusher = |cluster: &mut Cluster, id: u128| {
-        cluster.reply(accept(id, &format!("git:feed-{id}"), id as u8, push(id)));
-        expand(cluster, id, commit(id), vec![NewJob::named("test")]);
-        cluster.finish(job(id, 0), Failed);
-    };
-
-    fail_without_pusher(&mut cluster, 1);
-    cluster.register(node_facts(NODE.0, "0.6.0"));
-    cluster.done(RaiseRelease { to: Release::SIXTH });
-    fail_without_pusher(&mut cluster, 2);
-
-    assert_eq!(told(&cluster, &ada), [(2, false)]);
 }

@@ -9,7 +9,7 @@ use planner::{Heartbeat, LeaseTable, RenewError};
 use state_machine::{CancelRun, LoseNode, Progress, SetDrain};
 
 use crate::support::workers::{job_for, join, pool, worker_token};
-use crate::support::{Cluster, NODE, START, job, node_facts, run, submit};
+use crate::support::{Cluster, NODE, START, job, node_facts, run};
 
 const BOOT: BootId = BootId(1);
 const WORKER: NodeId = NodeId(2);
@@ -46,7 +46,7 @@ fn beat(table: &mut LeaseTable, node: NodeId, seconds: u64) -> Result<Duration, 
 fn job_is_safe_unless_it_deploys_is_in_a_concurrency_group_or_forbids_a_second_try() {
     let is_safe = |new: NewRun| {
         let last = job(1, new.jobs.len() as u16 - 1);
-        let mut cluster = Cluster::of_fourth_release();
+        let mut cluster = Cluster::new();
         cluster.push(vec![new]);
         cluster.state.is_safe_to_run_twice(last)
     };
@@ -62,18 +62,6 @@ fn job_is_safe_unless_it_deploys_is_in_a_concurrency_group_or_forbids_a_second_t
 }
 
 #[test]
-fn earlier_editions_keep_their_rules() {
-    let mut cluster = Cluster::of_third_release();
-    cluster.upgrade_to_fourth_release();
-    cluster.push(vec![run(2, vec![NewJob::named("a")])]);
-    cluster.reply(submit(run(3, vec![NewJob::named("a")])));
-    assert_eq!([2, 3].map(|id| cluster.state.is_safe_to_run_twice(job(id, 0))), [false; 2]);
-    let mut cluster = with_running(cluster, deployment());
-    cluster.done(LOSS);
-    assert_eq!(cluster.states(1), [JobState::Queued]);
-}
-
-#[test]
 fn started_deployment_ends_however_it_is_lost() {
     let reported = || Progress::finished(Outcome::Lost, "its container is gone");
     let losses: [&dyn Fn(&mut Cluster); 3] =
@@ -82,7 +70,7 @@ fn started_deployment_ends_however_it_is_lost() {
             cluster.report(job(1, 0), reported());
         }];
     for lose in losses {
-        let mut cluster = with_running(Cluster::of_fourth_release(), deployment());
+        let mut cluster = with_running(Cluster::new(), deployment());
         lose(&mut cluster);
         assert_eq!(cluster.states(1), [JobState::Finished(Outcome::Lost)]);
         let (_, attempt) = cluster.state.attempts_of(job(1, 0)).next().unwrap();
@@ -92,21 +80,21 @@ fn started_deployment_ends_however_it_is_lost() {
 
 #[test]
 fn deployment_is_tried_again_before_its_start_or_if_its_file_asks_for_that() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![deployment()])]);
     cluster.place(job(1, 0));
     cluster.done(LOSS);
     assert_eq!(cluster.states(1), [JobState::Queued]);
 
     let retry = Retry { is_explicit: true.into(), ..Retry::only_on_loss(3) };
-    let mut cluster = with_running(Cluster::of_fourth_release(), NewJob { retry, ..deployment() });
+    let mut cluster = with_running(Cluster::new(), NewJob { retry, ..deployment() });
     cluster.done(LOSS);
     assert_eq!(cluster.states(1), [JobState::Queued]);
 }
 
 #[test]
 fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
-    let cluster = with_running(Cluster::of_fourth_release(), job_for("linux"));
+    let cluster = with_running(Cluster::new(), job_for("linux"));
     let mut table = table();
     beat(&mut table, NODE, 0).unwrap();
     assert_eq!(table.expire(&cluster.state, at(600)), []);
@@ -118,7 +106,7 @@ fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
 
 #[test]
 fn leader_waits_only_for_the_lease_of_a_node_whose_successor_cannot_register() {
-    let cluster = with_running(Cluster::of_fourth_release(), job_for("linux"));
+    let cluster = with_running(Cluster::new(), job_for("linux"));
     let mut table = table();
     beat(&mut table, NODE, 0).unwrap();
     table.note_successor(NODE);
@@ -134,7 +122,7 @@ fn leader_waits_only_for_the_lease_of_a_node_whose_successor_cannot_register() {
 
 #[test]
 fn leader_that_regains_its_quorum_gives_nodes_a_whole_lease_to_report() {
-    let cluster = with_running(Cluster::of_fourth_release(), deployment());
+    let cluster = with_running(Cluster::new(), deployment());
     let mut table = table();
     beat(&mut table, NODE, 0).unwrap();
     table.restart();
@@ -153,12 +141,12 @@ fn leader_stops_waiting_once_that_would_hold_anything_up() {
             cluster.done(state_machine::PutPool(domain::PoolSettings { labels, ..pool("burst", 1) }.into()));
         },
         |cluster, table| {
-            cluster.register(node_facts(3, "0.4.0"));
+            cluster.register(node_facts(3));
             beat(table, NodeId(3), 100).unwrap();
         },
     ];
     for change in changes {
-        let mut cluster = with_running(Cluster::of_fourth_release(), job_for("linux"));
+        let mut cluster = with_running(Cluster::new(), job_for("linux"));
         let mut table = table();
         beat(&mut table, NODE, 0).unwrap();
         assert_eq!(table.expire(&cluster.state, at(99)), []);
@@ -166,7 +154,7 @@ fn leader_stops_waiting_once_that_would_hold_anything_up() {
         assert_eq!(table.expire(&cluster.state, at(100)), [(NODE, BOOT)]);
         assert_eq!(beat(&mut table, NODE, 100), Err(RenewError::Expired));
     }
-    let cluster = with_running(Cluster::of_fourth_release(), deployment());
+    let cluster = with_running(Cluster::new(), deployment());
     let mut table = table();
     beat(&mut table, NODE, 0).unwrap();
     assert_eq!(table.expire(&cluster.state, at(30)), [(NODE, BOOT)]);
@@ -174,10 +162,10 @@ fn leader_stops_waiting_once_that_would_hold_anything_up() {
 
 #[test]
 fn new_leader_gives_a_busy_worker_three_leases_to_report() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.done(worker_token(5, "default", false));
     cluster.done(join(WORKER.0, 5));
-    cluster.register(node_facts(WORKER.0, "0.4.0"));
+    cluster.register(node_facts(WORKER.0));
     cluster.push(vec![run(1, vec![job_for("linux")])]);
     let id = job(1, 0);
     cluster.reply(

@@ -18,7 +18,7 @@ const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 1 };
 fn with_a_placed_job() -> (Cluster, Fence) {
     let mut cluster = Cluster::default();
     for node in 1..=2 {
-        cluster.at(HOUR).register(node_facts(node, "0.1.0"));
+        cluster.at(HOUR).register(node_facts(node));
     }
     let job = NewJob { retry: Retry::only_on_loss(3), ..NewJob::named("job") };
     cluster.reply(submit(run(JOB.run.0, vec![job])));
@@ -60,10 +60,10 @@ fn reports_with_a_wrong_fence_node_or_attempt_change_nothing() {
 #[test]
 fn time_never_goes_back_and_a_wrong_clock_places_no_job_twice() {
     let (mut cluster, fence) = with_a_placed_job();
-    cluster.at(2 * HOUR).register(node_facts(2, "0.1.0"));
+    cluster.at(2 * HOUR).register(node_facts(2));
     assert_eq!(cluster.state.now, Timestamp(2 * HOUR));
     for at in [HOUR, 0, 2 * HOUR - 1] {
-        cluster.at(at).register(node_facts(2, "0.1.0"));
+        cluster.at(at).register(node_facts(2));
         assert_eq!(cluster.state.now, Timestamp(2 * HOUR), "a clock that says {at}");
     }
     // The job stays placed under its fence, whatever the time, and cannot be placed again.
@@ -71,7 +71,7 @@ fn time_never_goes_back_and_a_wrong_clock_places_no_job_twice() {
     let reply = cluster.at(0).apply(state_machine::Place { placements: vec![again] });
     assert!(matches!(reply, Reply::Placed { placed: 0, .. }), "{reply:?}");
     assert_eq!(cluster.at(0).apply(started(ATTEMPT, fence, 1)), Reply::Done);
-    cluster.at(3 * HOUR).register(node_facts(1, "0.1.0"));
+    cluster.at(3 * HOUR).register(node_facts(1));
     assert_eq!(cluster.state.now, Timestamp(3 * HOUR));
 }
 

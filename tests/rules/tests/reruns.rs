@@ -30,7 +30,7 @@ fn become_matrix(cluster: &mut Cluster, job: JobId, members: &[&str]) {
 }
 
 fn pushed(jobs: Vec<NewJob>) -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, jobs)]);
     cluster
 }
@@ -62,19 +62,20 @@ fn failed_jobs_and_their_dependents_run_again() {
 
 #[test]
 fn reused_failure_does_not_cancel_the_member_that_runs_again() {
-    let mut cluster = pushed(matrix(&["a", "b", "c"]));
-    cluster.finish(job(1, 1), Succeeded);
-    cluster.finish(job(1, 2), Failed);
-    for (id, scope, states) in [
-        (2, RerunScope::Failed, [Open, GREEN, Queued, Queued]),
-        (3, RerunScope::Job(0), [Open, Queued, Queued, Queued]),
-        (4, RerunScope::Job(3), [Open, GREEN, Finished(Failed), Queued]),
+    for (scope, states, outcome) in [
+        (RerunScope::Failed, [Open, GREEN, Queued, Queued], None),
+        (RerunScope::Job(0), [Open, Queued, Queued, Queued], None),
+        (RerunScope::Job(3), [Open, GREEN, Finished(Failed), Queued], Some(Failed)),
     ] {
-        cluster.reply(rerun(id, 1, scope).into());
-        assert_eq!(cluster.states(id), states, "{scope:?}");
+        let mut cluster = pushed(matrix(&["a", "b", "c"]));
+        cluster.finish(job(1, 1), Succeeded);
+        cluster.finish(job(1, 2), Failed);
+
+        cluster.reply(rerun(2, 1, scope).into());
+        assert_eq!(cluster.states(2), states, "{scope:?}");
+        cluster.finish(job(2, 3), Succeeded);
+        assert_eq!(cluster.outcome(2), outcome, "{scope:?}");
     }
-    cluster.finish(job(4, 3), Succeeded);
-    assert_eq!(cluster.outcome(4), Some(Failed));
 }
 
 #[test]
@@ -99,28 +100,28 @@ fn dynamic_matrix_is_decided_again_only_if_its_needs_run_again() {
             .into(),
     );
     assert_eq!(cluster.states(4), [Queued, Waiting(1), Deciding]);
-    assert!(!cluster.state.first_runs.contains(&RunId(4)));
+    assert_eq!(cluster.state.first_runs.get(&RunId(4)).map(|first| first.id), Some(RunId(1)));
 }
 
 #[test]
 fn rerun_of_a_fork_needs_no_approval_but_its_review_and_its_turn() {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     cluster.done(put_environment("live", true, None));
     let ship = NewJob { environment: Some("live".to_owned()), ..needing("ship", &[0]) };
     let concurrency = Some(Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: true });
-    let new = NewRun { concurrency, ..run(1, vec![needing("build", &[]), ship]) };
+    let new = NewRun { concurrency: concurrency.clone(), ..run(1, vec![needing("build", &[]), ship]) };
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![new], None);
     cluster.done(state_machine::ApproveRun { run: RunId(1), sender: "s".to_owned() });
     cluster.finish(job(1, 0), Succeeded);
     cluster.done(state_machine::ReviewJob::new(job(1, 1), true, "s".to_owned()));
     cluster.finish(job(1, 1), Failed);
-    for (id, hold) in [(2, HoldReason::Review), (3, HoldReason::RunGroup)] {
-        cluster.reply(rerun(id, 1, RerunScope::Failed).into());
-        assert_eq!(
-            (cluster.states(id), cluster.state.hold_reason(job(id, 1))),
-            (vec![GREEN, Held], Some(hold))
-        );
-    }
+
+    cluster.push(vec![NewRun { concurrency, ..run(2, vec![needing("other", &[])]) }]);
+    cluster.reply(rerun(3, 1, RerunScope::Failed).into());
+    let waiting = |cluster: &Cluster| (cluster.states(3), cluster.state.hold_reason(job(3, 1)));
+    assert_eq!(waiting(&cluster), (vec![GREEN, Held], Some(HoldReason::RunGroup)));
+    cluster.finish(job(2, 0), Succeeded);
+    assert_eq!(waiting(&cluster), (vec![GREEN, Held], Some(HoldReason::Review)));
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn attempts_count_on_after_a_loss_even_if_nothing_is_reused() {
 
 #[test]
 fn full_rerun_is_recorded_and_its_partial_reruns_inherit_it() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![needing("a", &[])])]);
     cluster.finish(job(1, 0), Failed);
     let full =
@@ -180,7 +181,7 @@ fn only_lasting_jobs_of_a_begun_run_are_announced_to_outlive_a_cancel() {
 
 #[test]
 fn partial_reruns_add_up_and_the_newest_run_sets_the_status() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![needing("a", &[]), needing("b", &[])])]);
     (0..2).for_each(|index| cluster.finish(job(1, index), Failed));
     cluster.reply(rerun(2, 1, RerunScope::Job(0)).into());

@@ -32,7 +32,7 @@ fn deployment(id: u128) -> Vec<NewRun> {
 
 #[test]
 fn unsafe_jobs_wait_without_blocking_newer_ones_until_their_run_is_approved() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let grouped = || NewJob { concurrency: Some(group()), ..NewJob::named("publish") };
     cluster.push(vec![run(1, vec![NewJob::named("test"), grouped()])]);
     restore(&mut cluster, false);
@@ -46,7 +46,7 @@ fn unsafe_jobs_wait_without_blocking_newer_ones_until_their_run_is_approved() {
 
 #[test]
 fn approval_from_before_the_backup_is_asked_for_again() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.done(put_environment("live", true, None));
     cluster.push(deployment(1));
     let approve = || ReviewJob::new(job(1, 0), true, "ada".to_owned());
@@ -60,7 +60,7 @@ fn approval_from_before_the_backup_is_asked_for_again() {
 
 #[test]
 fn pending_pushes_and_those_of_the_first_comparison_wait() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.state.repos.update(&REPO, |repo| *repo.poll_seconds = 60);
     let pending = cluster.accept(101, push_to_main());
     restore(&mut cluster, false);
@@ -81,7 +81,7 @@ fn pending_pushes_and_those_of_the_first_comparison_wait() {
 
 #[test]
 fn missed_schedule_and_follower_of_an_open_run_wait() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let schedule =
         domain::Schedule { path: "s".into(), cron: "c".into(), zone: "".into(), last: Timestamp(0) };
     let follow = domain::WorkflowRunTrigger {
@@ -118,7 +118,7 @@ fn missed_schedule_and_follower_of_an_open_run_wait() {
 
 #[test]
 fn drill_takes_and_places_no_work_until_it_is_restored_in_earnest() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![NewJob::named("test")])]);
     restore(&mut cluster, true);
     assert!(!cluster.try_place(job(1, 0)));
@@ -129,7 +129,7 @@ fn drill_takes_and_places_no_work_until_it_is_restored_in_earnest() {
 
 #[test]
 fn rollback_after_a_rejected_deployment_waits_too() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let mut runs = deployment(1);
     runs[0].jobs.push(NewJob {
         needs: vec![0],
@@ -150,7 +150,7 @@ const BUSY_RUNS_PER_DAY: u64 = 100;
 
 /// Has two days of runs of `busy.yml`, and one run of `quiet.yml`, which has brought a high number from another CI.
 fn backup() -> ClusterState {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.done(ContinueRunNumbers { repo: REPO, path: "quiet.yml".to_owned(), last: 30_000 });
     for number in 0..=2 * BUSY_RUNS_PER_DAY {
         let path = if number == 0 { "quiet.yml" } else { "busy.yml" }.to_owned();
@@ -221,7 +221,7 @@ fn given_gap_holds_for_every_workflow() {
 
 #[test]
 fn gap_covers_the_working_days_whose_runs_have_left_the_state() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let jobs = ["lint", "test"].map(NewJob::named).into();
     cluster.push(vec![NewRun { path: "busy.yml".to_owned(), ..run(1, jobs) }]);
     cluster.finish(job(1, 0), Outcome::Succeeded);

@@ -8,7 +8,7 @@ use crate::support::{Cluster, job, rerun, run};
 
 #[test]
 fn latest_attempt_stays_in_the_place_of_a_first_run_that_has_expired() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     // The second rerun comes from a node whose clock is behind.
     let [old, new, second, third] = [100, 200, 400, 300].map(|at| RunId::from_parts(Timestamp(at), 0).0);
     for id in [old, new] {

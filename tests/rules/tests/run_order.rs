@@ -4,30 +4,21 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, RerunScope};
 use domain::{
-    Action, Concurrency, Condition, DeliveryId, Edition, Event, EventKind, Fence, JobDecision, JobForm,
-    JobId, JobSpec, MoveFinding, NewJob, NewRun, Outcome, Release, RepoId, Resources, RunId, SpecBytes,
-    StepSpec, Timestamp, TrustLevel, VerifiedFacts,
+    Action, Concurrency, Condition, DeliveryId, Event, EventKind, Fence, JobDecision, JobForm, JobId,
+    JobSpec, MoveFinding, NewJob, NewRun, Outcome, RepoId, Resources, RunId, SpecBytes, StepSpec, Timestamp,
+    TrustLevel, VerifiedFacts,
 };
 use state_machine::{
-    AcceptDelivery, AssignExpansion, Command, DecideJob, ExpandDelivery, MoveRefs, PrioritizeRun,
-    RaiseRelease, SetTime, SwitchEdition,
+    AcceptDelivery, AssignExpansion, Command, DecideJob, ExpandDelivery, MoveRefs, PrioritizeRun, SetTime,
 };
 
-use crate::support::{Cluster, MAIN, NODE, REPO, START, expanded, job, node_facts, rerun, run};
+use crate::support::{Cluster, MAIN, NODE, REPO, START, expanded, job, rerun, run};
 
 const HOUR: u64 = 3_600_000;
 const TOPIC: &str = "refs/heads/topic";
 
-fn cluster_in(edition: Edition) -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
-    cluster
-}
-
 fn cancelling_cluster() -> Cluster {
-    let mut cluster = cluster_in(Edition::V0_5);
+    let mut cluster = Cluster::new();
     cluster.state.repos.update(&REPO, |repo| *repo.cancels_replaced = true);
     cluster
 }
@@ -109,12 +100,12 @@ fn deliver(cluster: &mut Cluster, event: Event, runs: Vec<NewRun>, finding: Move
     }
 }
 
-fn send(cluster: &mut Cluster, event: Event, run: NewRun) {
+pub fn send(cluster: &mut Cluster, event: Event, run: NewRun) {
     deliver(cluster, event, vec![run], MoveFinding::Filtered);
 }
 
 /// Returns the runs of the queued jobs. A run appears again if others are between its jobs.
-fn queue(cluster: &Cluster) -> Vec<u128> {
+pub fn queue(cluster: &Cluster) -> Vec<u128> {
     let mut runs = Vec::from_iter(cluster.state.turns().map(|turn| turn.job.run.0));
     runs.dedup();
     runs
@@ -133,57 +124,41 @@ fn reasons(cluster: &Cluster, id: JobId) -> Vec<&'static str> {
 }
 
 #[test]
-fn current_work_goes_first_and_older_editions_keep_their_order() {
-    for (edition, expected) in [(Edition::V0_5, [6, 5, 4, 3, 2, 1]), (Edition::V0_4, [1, 2, 3, 4, 5, 6])] {
-        let cluster = &mut cluster_in(edition);
-        send(cluster, pull(1, "a"), checks(1, 4));
-        send(cluster, schedule(), checks(2, 1));
-        send(cluster, with_trust(TrustLevel::Fork, pull(2, "f")), checks(3, 1));
-        send(cluster, push(MAIN, "l", "m"), checks(4, 10));
-        send(cluster, pull(1, "b"), checks(5, 4));
-        send(cluster, pull(3, "c"), checks(6, 1));
-        assert_eq!(queue(cluster), expected);
-        let told = Vec::from_iter((1..=5).flat_map(|run| reasons(cluster, job(run, 0)))).join(" ");
-        assert_eq!(
-            told,
-            if edition == Edition::V0_5 { "replaced scheduled fork routine keeps_order awaited" } else { "" }
-        );
-    }
+fn current_work_goes_first() {
+    let cluster = &mut Cluster::new();
+    send(cluster, pull(1, "a"), checks(1, 4));
+    send(cluster, schedule(), checks(2, 1));
+    send(cluster, with_trust(TrustLevel::Fork, pull(2, "f")), checks(3, 1));
+    send(cluster, push(MAIN, "l", "m"), checks(4, 10));
+    send(cluster, pull(1, "b"), checks(5, 4));
+    send(cluster, pull(3, "c"), checks(6, 1));
+    assert_eq!(queue(cluster), [6, 5, 4, 3, 2, 1]);
+    let told = Vec::from_iter((1..=5).flat_map(|run| reasons(cluster, job(run, 0)))).join(" ");
+    assert_eq!(told, "replaced scheduled fork routine keeps_order awaited");
 }
 
 #[test]
 fn work_that_nobody_waits_for_yields_its_cpus_unless_it_states_a_size_or_deploys() {
-    for (edition, expected) in
-        [(Edition::V0_5, [250, 250, 1000, 1000, 1000, 1000, 1000]), (Edition::V0_4, [1000; 7])]
-    {
-        let cluster = &mut cluster_in(edition);
-        let events = [
-            pull(1, "a"),
-            schedule(),
-            push(MAIN, "l", "m"),
-            pull(1, "b"),
-            schedule(),
-            schedule(),
-            schedule(),
-        ];
-        for (id, event) in (1..).zip(events) {
-            let mut run = if id == 7 { deployment(id, 1) } else { checks(id, 1) };
-            run.jobs[0].resources = Resources::DEFAULT;
-            *run.jobs[0].is_unsized = id != 5;
-            send(cluster, event, run);
-        }
-        cluster.done(PrioritizeRun { run: RunId(6) });
-        let weight = |id| {
-            let record = cluster.state.jobs.get(&job(id, 0)).expect("it is there");
-            cluster.state.cpu_weight_millis(RunId(id), record)
-        };
-        assert_eq!(Vec::from_iter((1..=7).map(weight)), expected);
+    let cluster = &mut Cluster::new();
+    let events =
+        [pull(1, "a"), schedule(), push(MAIN, "l", "m"), pull(1, "b"), schedule(), schedule(), schedule()];
+    for (id, event) in (1..).zip(events) {
+        let mut run = if id == 7 { deployment(id, 1) } else { checks(id, 1) };
+        run.jobs[0].resources = Resources::DEFAULT;
+        *run.jobs[0].is_unsized = id != 5;
+        send(cluster, event, run);
     }
+    cluster.done(PrioritizeRun { run: RunId(6) });
+    let weight = |id| {
+        let record = cluster.state.jobs.get(&job(id, 0)).expect("it is there");
+        cluster.state.cpu_weight_millis(RunId(id), record)
+    };
+    assert_eq!(Vec::from_iter((1..=7).map(weight)), [250, 250, 1000, 1000, 1000, 1000, 1000]);
 }
 
 #[test]
 fn equal_pull_requests_end_one_after_the_other_with_all_their_workflows() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     for (number, first) in [(1, 1), (2, 3)] {
         let lint = NewRun { path: "lint.yml".to_owned(), ..checks(first + 1, 1) };
         deliver(
@@ -210,7 +185,7 @@ fn fork_overtakes_no_earlier_run_of_the_team_and_cancels_none() {
 #[test]
 fn matrix_that_has_waited_long_gets_one_turn_before_a_small_run() {
     for matrix in [checks, deployment] {
-        let cluster = &mut cluster_in(Edition::V0_5);
+        let cluster = &mut Cluster::new();
         send(cluster, schedule(), matrix(1, 60));
         cluster.now += 10 * HOUR;
         send(cluster, pull(1, "a"), checks(2, 3));
@@ -223,7 +198,7 @@ fn matrix_that_has_waited_long_gets_one_turn_before_a_small_run() {
 
 #[test]
 fn dynamic_matrix_counts_with_its_real_size() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     let mut dynamic = checks(1, 1);
     dynamic.jobs[0].form = JobForm::Undecided;
     send(cluster, pull(1, "a"), dynamic);
@@ -238,7 +213,7 @@ fn dynamic_matrix_counts_with_its_real_size() {
 
 #[test]
 fn job_that_failed_on_the_previous_push_starts_first_with_what_it_needs() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     let workflow = |id| {
         let mut run = checks(id, 4);
         run.jobs[3].needs = vec![2];
@@ -258,7 +233,7 @@ fn job_that_failed_on_the_previous_push_starts_first_with_what_it_needs() {
 #[test]
 fn push_replaces_an_unprotected_branchs_run_until_a_force_push_goes_back() {
     for (git_ref, expected) in [(TOPIC, [2, 1]), (MAIN, [1, 2])] {
-        let cluster = &mut cluster_in(Edition::V0_5);
+        let cluster = &mut Cluster::new();
         send(cluster, push(git_ref, "z", "a"), checks(1, 2));
         send(cluster, push(git_ref, "a", "b"), checks(2, 2));
         assert_eq!(queue(cluster), expected);
@@ -348,7 +323,7 @@ fn run_that_may_publish_is_neither_put_back_nor_cancelled() {
 
 #[test]
 fn deployments_keep_their_order_across_workflows_and_turns() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     send(cluster, schedule(), NewRun { path: "night.yml".to_owned(), ..deployment(1, 30) });
     send(cluster, push(MAIN, "a", "b"), deployment(2, 1));
     assert_eq!(queue(cluster), [1, 2]);
@@ -376,7 +351,7 @@ fn protected_branches_and_tags_keep_their_order_without_a_sign() {
 
 #[test]
 fn tests_with_a_secret_are_replaced_in_a_pull_request_and_pull_no_schedule_forward() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     let tests = |id| NewRun {
         name: "Release build".to_owned(),
         ..with_script(checks(id, 1), "./test ${{ secrets.KEY }}")
@@ -392,7 +367,7 @@ fn tests_with_a_secret_are_replaced_in_a_pull_request_and_pull_no_schedule_forwa
 
 #[test]
 fn clean_up_of_a_cancelled_schedule_takes_the_place_of_the_push_that_waits_for_it() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     let workflow = |id| {
         let mut run = checks(id, 2);
         run.concurrency =
@@ -410,25 +385,23 @@ fn clean_up_of_a_cancelled_schedule_takes_the_place_of_the_push_that_waits_for_i
 }
 
 #[test]
-fn prioritized_run_passes_all_but_earlier_deployments_in_every_edition() {
-    for edition in [Edition::V0_4, Edition::V0_5] {
-        let cluster = &mut cluster_in(edition);
-        let mut urgent = checks(1, 1);
-        urgent.jobs[0].priority = 10;
-        send(cluster, pull(1, "p"), urgent);
-        send(cluster, push(MAIN, "a", "b"), deployment(2, 1));
-        send(cluster, push(MAIN, "b", "c"), deployment(3, 14));
-        cluster.done(PrioritizeRun { run: RunId(3) });
-        assert_eq!(queue(cluster), [2, 3, 1]);
-        work_off(cluster, 15);
-        assert_eq!(queue(cluster), [1]);
-        assert!(cluster.refused(PrioritizeRun { run: RunId(3) }).contains("finished"));
-    }
+fn prioritized_run_passes_all_but_earlier_deployments() {
+    let cluster = &mut Cluster::new();
+    let mut urgent = checks(1, 1);
+    urgent.jobs[0].priority = 10;
+    send(cluster, pull(1, "p"), urgent);
+    send(cluster, push(MAIN, "a", "b"), deployment(2, 1));
+    send(cluster, push(MAIN, "b", "c"), deployment(3, 14));
+    cluster.done(PrioritizeRun { run: RunId(3) });
+    assert_eq!(queue(cluster), [2, 3, 1]);
+    work_off(cluster, 15);
+    assert_eq!(queue(cluster), [1]);
+    assert!(cluster.refused(PrioritizeRun { run: RunId(3) }).contains("finished"));
 }
 
 #[test]
 fn wrong_clock_leaves_no_run_behind() {
-    let cluster = &mut cluster_in(Edition::V0_5);
+    let cluster = &mut Cluster::new();
     cluster.now += 1000 * HOUR;
     send(cluster, pull(1, "a"), checks(1, 1));
     cluster.at(START).done(SetTime { to: Timestamp(START) });

@@ -17,7 +17,7 @@ fn key(number: usize) -> Digest {
 }
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     cluster.done(create_token(ANN, "ann"));
     cluster.done(create_token(BOB, "bob"));
     cluster
@@ -61,7 +61,8 @@ fn descendants_of_a_session_expire_and_end_with_it() {
         assert_eq!(cluster.apply_by(by, CloseSession { key: key(3) }.into()), Reply::Done);
         assert_eq!(cluster.state.sessions.len(), left);
     }
-    assert!(opens(cluster.at(2 * SESSION_MILLIS), BOB, 4, None, None));
+    cluster.idle_until(2 * SESSION_MILLIS);
+    assert!(opens(cluster, ANN, 4, None, None));
     assert!(!cluster.state.sessions.contains(&key(9)));
 }
 

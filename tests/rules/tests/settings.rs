@@ -18,7 +18,7 @@ fn announce(cluster: &mut Cluster, node: u64, hours: u64) {
 
 fn with_hours(hours: &[u64]) -> Cluster {
     let mut cluster = Cluster::default();
-    ALL.iter().for_each(|node| cluster.register(node_facts(node.0, "0.3.0")));
+    ALL.iter().for_each(|node| cluster.register(node_facts(node.0)));
     (1..).zip(hours).for_each(|(node, hours)| announce(&mut cluster, node, *hours));
     cluster
 }

@@ -1,25 +1,19 @@
 //! Runs in shadow: what they skip, what follows them, and what they leave alone.
 
 use domain::{
-    AttemptId, Concurrency, Condition, JobForm, JobState, NewJob, NewRun, Outcome, Release, RunId,
-    RunPurpose, Shadow, Triggers, TrustLevel, VerifiedFacts, VolumeSet, WorkflowRunTrigger,
+    AttemptId, Concurrency, Condition, JobForm, JobState, NewJob, NewRun, Outcome, RunId, RunPurpose, Shadow,
+    Triggers, TrustLevel, VerifiedFacts, VolumeSet, WorkflowRunTrigger,
 };
-use state_machine::{RaiseRelease, SetShadow};
+use state_machine::SetShadow;
 
-use crate::support::{Cluster, NODE, REPO, job, node_facts, push_to_main, run};
+use crate::support::{Cluster, NODE, REPO, job, push_to_main, run};
 
 const SKIPPED: JobState = JobState::Finished(Outcome::Skipped);
 const MOVE: SetShadow = SetShadow { repo: REPO, shadow: None };
 
-fn before_upgrade() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
+fn in_shadow() -> Cluster {
+    let mut cluster = Cluster::new();
     cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: true }) });
-    cluster
-}
-
-fn upgraded(mut cluster: Cluster) -> Cluster {
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
     cluster
 }
 
@@ -42,26 +36,24 @@ fn grouped(id: u128) -> NewRun {
 
 #[test]
 fn jobs_behind_a_called_deployment_are_skipped_whatever_their_condition() {
-    let old = [JobState::Queued, JobState::Waiting(1), JobState::Deciding];
-    for (mut cluster, expected) in [(upgraded(before_upgrade()), [SKIPPED; 3]), (before_upgrade(), old)] {
-        let jobs = vec![
-            NewJob { form: JobForm::Group { fail_fast: false, max_parallel: 0 }, ..NewJob::named("stage") },
-            NewJob { group: Some(0), ..NewJob::named("build") },
-            NewJob { group: Some(0), needs: vec![1], ..deployment() },
-            NewJob { needs: vec![0], ..NewJob::named("publish") },
-            always_after(3, "announce"),
-            NewJob { form: JobForm::Undecided, ..always_after(0, "computed") },
-        ];
-        cluster.push(vec![run(1, jobs)]);
-        cluster.finish(job(1, 1), Outcome::Succeeded);
-        assert_eq!(cluster.states(1)[3..], expected);
-        assert!(cluster.state.has_uncompared_jobs(RunId(1)));
-    }
+    let mut cluster = in_shadow();
+    let jobs = vec![
+        NewJob { form: JobForm::Group { fail_fast: false, max_parallel: 0 }, ..NewJob::named("stage") },
+        NewJob { group: Some(0), ..NewJob::named("build") },
+        NewJob { group: Some(0), needs: vec![1], ..deployment() },
+        NewJob { needs: vec![0], ..NewJob::named("publish") },
+        always_after(3, "announce"),
+        NewJob { form: JobForm::Undecided, ..always_after(0, "computed") },
+    ];
+    cluster.push(vec![run(1, jobs)]);
+    cluster.finish(job(1, 1), Outcome::Succeeded);
+    assert_eq!(cluster.states(1)[3..], [SKIPPED; 3]);
+    assert!(cluster.state.has_uncompared_jobs(RunId(1)));
 }
 
 #[test]
 fn deployment_that_its_condition_skips_holds_nothing_back() {
-    let mut cluster = upgraded(before_upgrade());
+    let mut cluster = in_shadow();
     let never = NewJob { condition: Condition::Never, ..deployment() };
     cluster.push(vec![run(1, vec![never, always_after(0, "report")])]);
     assert_eq!(cluster.states(1), [SKIPPED, JobState::Queued]);
@@ -73,7 +65,7 @@ fn follower_stays_in_shadow_and_is_skipped_only_if_it_awaits_a_deployment() {
     for (deploys, completed, expected) in
         [(false, true, JobState::Queued), (true, true, SKIPPED), (true, false, JobState::Queued)]
     {
-        let mut cluster = upgraded(before_upgrade());
+        let mut cluster = in_shadow();
         let follow = WorkflowRunTrigger {
             path: "f".into(),
             workflows: vec!["ci".into()],
@@ -94,7 +86,7 @@ fn follower_stays_in_shadow_and_is_skipped_only_if_it_awaits_a_deployment() {
 
 #[test]
 fn concurrency_group_keeps_shadows_and_real_runs_apart() {
-    let mut cluster = upgraded(before_upgrade());
+    let mut cluster = in_shadow();
     cluster.push(vec![grouped(1)]);
     cluster.push(vec![grouped(2)]);
     assert_eq!(cluster.outcome(1), Some(Outcome::Cancelled));
@@ -105,24 +97,13 @@ fn concurrency_group_keeps_shadows_and_real_runs_apart() {
 
 #[test]
 fn named_volumes_of_a_shadow_end_with_its_job() {
-    let mut cluster = before_upgrade();
+    let mut cluster = in_shadow();
     cluster.push_with_facts(vec![run(1, vec![NewJob::named("a")])], of_branch());
     let volumes = |cluster: &Cluster, id: u128| {
         cluster.state.volumes_for(AttemptId { job: job(id, 0), number: 1 }, NODE)
     };
-    let shared = volumes(&cluster, 1);
-    assert_ne!(shared, VolumeSet::OF_JOB);
-    let mut cluster = upgraded(cluster);
     cluster.done(MOVE);
     cluster.push_with_facts(vec![run(2, vec![NewJob::named("a")])], of_branch());
-    assert_eq!([volumes(&cluster, 1), volumes(&cluster, 2)], [VolumeSet::OF_JOB, shared]);
-}
-
-#[test]
-fn shadow_leaves_the_group_that_it_joined_before_the_upgrade() {
-    let mut cluster = before_upgrade();
-    cluster.push(vec![grouped(1)]);
-    let mut cluster = upgraded(cluster);
-    cluster.finish(job(1, 0), Outcome::Succeeded);
-    assert!(cluster.state.groups.is_empty());
+    assert_eq!(volumes(&cluster, 1), VolumeSet::OF_JOB);
+    assert_ne!(volumes(&cluster, 2), VolumeSet::OF_JOB);
 }

@@ -1,7 +1,7 @@
 //! Who may enter a job, how long a failed one is kept, and what is remembered of both.
 
 use domain::limits::MAX_SHELLS;
-use domain::{AttemptId, JobId, NewJob, Outcome, Release, Reply, RunId, ShellId, ShellProgram, Timestamp};
+use domain::{AttemptId, JobId, NewJob, Outcome, Reply, RunId, ShellId, ShellProgram, Timestamp};
 use state_machine::{Command, EnterJob, ForgetRuns, KeepAttempt, ReleaseJob, Rerun, RerunDebug};
 
 use crate::support::{Cluster, NODE, create_token, job, run};
@@ -27,7 +27,7 @@ fn refusal(cluster: &mut Cluster, command: Command) -> String {
 
 #[test]
 fn shells_are_recorded_only_for_running_jobs_and_go_with_their_run() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(create_token(DEVELOPER, "developer"));
     let deploy = NewJob { environment: Some("live".to_owned()), ..NewJob::named("deploy") };
     cluster.push(vec![run(1, vec![NewJob::named("test"), deploy])]);
@@ -50,7 +50,7 @@ fn shells_are_recorded_only_for_running_jobs_and_go_with_their_run() {
 
 #[test]
 fn repeated_report_does_not_keep_a_job_longer() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let keep = |cluster: &Cluster, job| {
         let fence = cluster.state.jobs.get(&job).expect("it is there").fence;
         KeepAttempt { attempt: AttemptId { job, number: 1 }, fence, node: NODE }
@@ -76,19 +76,8 @@ fn repeated_report_does_not_keep_a_job_longer() {
 }
 
 #[test]
-fn shells_and_debug_runs_wait_until_all_nodes_know_them() {
-    let cluster = Cluster::of_second_release();
-    for command in [enter(job(1, 0), 1), debug(2, 1), ReleaseJob { job: job(1, 0) }.into()] {
-        assert_eq!(
-            state_machine::check_release(&cluster.state, &command),
-            Err((Release::THIRD, Release::SECOND))
-        );
-    }
-}
-
-#[test]
 fn shell_marks_its_run_and_a_rerun_that_reuses_its_job() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(create_token(DEVELOPER, "developer"));
     cluster.push(vec![run(1, vec![NewJob::named("build"), NewJob::named("test")])]);
     cluster.start(job(1, 0));

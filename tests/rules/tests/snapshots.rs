@@ -1,13 +1,12 @@
 //! The runs that build snapshots, and how many snapshots are kept.
 
 use domain::{
-    AttemptDetails, CacheEntry, Edition, JobId, NewJob, Outcome, Reuse, RunId, SetupReport, SnapshotKey,
-    StepResult, Timestamp, TrustLevel,
+    AttemptDetails, CacheEntry, JobId, NewJob, Outcome, Reuse, RunId, SetupReport, SnapshotKey, StepResult,
+    Timestamp, TrustLevel,
 };
 use state_machine::Progress;
 
 use crate::support::{Cluster, NODE, REPO, job, run};
-use crate::warm_ups::cluster_of;
 
 /// Runs a job that asks for a snapshot. Returns the job that builds it, if there is one.
 fn miss(cluster: &mut Cluster, id: u128, outcome: Outcome) -> Option<JobId> {
@@ -29,7 +28,7 @@ fn ask(cluster: &mut Cluster, id: u128, outcome: Outcome, reuse: fn(RunId) -> Re
 
 #[test]
 fn successful_job_gets_one_builder_at_a_time() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     assert_eq!(miss(&mut cluster, 1, Outcome::Failed), None);
     let builder = miss(&mut cluster, 2, Outcome::Succeeded).expect("a builder");
     assert_eq!(cluster.outcome(2), Some(Outcome::Succeeded), "the run does not wait for its builder");
@@ -41,38 +40,37 @@ fn successful_job_gets_one_builder_at_a_time() {
     assert!(miss(&mut cluster, 4, Outcome::Succeeded).is_some());
 }
 
-#[test]
-fn failed_job_gets_a_builder_only_in_edition_0_5_and_after_its_set_up() {
-    for (edition, of_setup, is_built) in [
-        (Edition::V0_5, Outcome::Succeeded, true),
-        (Edition::V0_5, Outcome::Failed, false),
-        (Edition::V0_4, Outcome::Succeeded, false),
-    ] {
-        let mut cluster = cluster_of(edition);
-        cluster.push(vec![run(1, vec![NewJob::named("test")])]);
-        cluster.start(job(1, 0));
-        let reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(2)) };
-        let setup = Some(SetupReport { lost_millis: 0.into(), steps: 1, millis: 1, reuse });
-        let mut finished = Progress::finished(Outcome::Failed, "");
-        if let Progress::Finished { details, steps, .. } = &mut finished {
-            *details = Some(AttemptDetails { setup, ..AttemptDetails::default() }.into()).into();
-            *steps = vec![StepResult {
-                outcome: Some(of_setup),
-                exit_code: None,
-                signal: None,
-                name: String::new(),
-                started_at: Timestamp(0),
-                finished_at: Timestamp(0),
-            }];
-        }
-        cluster.report(job(1, 0), finished);
-        assert_eq!(cluster.state.runs.contains(&RunId(2)), is_built, "{edition} {of_setup:?}");
+/// Fails a job that asks for a snapshot. Returns whether a run builds that.
+pub fn gets_builder_after_failure(cluster: &mut Cluster, of_setup: Outcome) -> bool {
+    cluster.push(vec![run(1, vec![NewJob::named("test")])]);
+    cluster.start(job(1, 0));
+    let reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(2)) };
+    let setup = Some(SetupReport { lost_millis: 0.into(), steps: 1, millis: 1, reuse });
+    let mut finished = Progress::finished(Outcome::Failed, "");
+    if let Progress::Finished { details, steps, .. } = &mut finished {
+        *details = Some(AttemptDetails { setup, ..AttemptDetails::default() }.into()).into();
+        *steps = vec![StepResult {
+            outcome: Some(of_setup),
+            exit_code: None,
+            signal: None,
+            name: String::new(),
+            started_at: Timestamp(0),
+            finished_at: Timestamp(0),
+        }];
     }
+    cluster.report(job(1, 0), finished);
+    cluster.state.runs.contains(&RunId(2))
+}
+
+#[test]
+fn failed_job_gets_a_builder_only_after_its_set_up() {
+    assert!(gets_builder_after_failure(&mut Cluster::new(), Outcome::Succeeded));
+    assert!(!gets_builder_after_failure(&mut Cluster::new(), Outcome::Failed));
 }
 
 #[test]
 fn hit_gets_a_builder_only_if_it_asks_for_a_renewal() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let fresh = |_| Reuse::Hit { builder: RunId(9), run_number: 1, renewal: None.into() };
     let aged = |next| Reuse::Hit { builder: RunId(9), run_number: 1, renewal: Some(next).into() };
     assert_eq!(ask(&mut cluster, 1, Outcome::Succeeded, fresh), None);
@@ -81,7 +79,7 @@ fn hit_gets_a_builder_only_if_it_asks_for_a_renewal() {
 
 #[test]
 fn job_keeps_three_snapshots_for_each_trust_level_and_a_day() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let add = |cluster: &mut Cluster, builder: u128, job: &str, trust: TrustLevel| {
         cluster.now += 1;
         let entry = CacheEntry {
@@ -104,6 +102,6 @@ fn job_keeps_three_snapshots_for_each_trust_level_and_a_day() {
     add(&mut cluster, 2, "lint", TrustLevel::Branch);
     let kept = Vec::from_iter((3..7).map(|builder| add(&mut cluster, builder, "test", TrustLevel::Branch)));
     assert_eq!(kept[3], [1, 2, 4, 5, 6]);
-    cluster.now += domain::limits::SNAPSHOT_MILLIS;
+    cluster.idle_until(cluster.now + domain::limits::SNAPSHOT_MILLIS);
     assert_eq!(add(&mut cluster, 7, "test", TrustLevel::Branch), [7]);
 }

@@ -1,6 +1,6 @@
 //! When a restarted, moved or copied process may take the place of a node's earlier one.
 
-use domain::{BootId, NewJob, NodeId, Outcome, Release};
+use domain::{BootId, NewJob, NodeId, Outcome};
 use state_machine::{Command, LinkWorker, LoseNode, NodeRegistration};
 
 use crate::support::workers::{join, worker_token};
@@ -9,20 +9,18 @@ use crate::support::{Cluster, NODE, job, node_facts, run, submit};
 const WORKER: NodeId = NodeId(2);
 
 fn register(node: NodeId, boot: BootId) -> Command {
-    Command::RegisterNode(NodeRegistration { boot, ..node_facts(node.0, "0.4.0") })
+    Command::RegisterNode(NodeRegistration { boot, ..node_facts(node.0) })
 }
 
-fn with_busy_node(release: Release) -> Cluster {
-    let mut cluster = Cluster::of_third_release();
+fn with_busy_node() -> Cluster {
+    let mut cluster = Cluster::new();
     cluster.reply(submit(run(1, vec![NewJob::named("job")])));
     cluster.place(job(1, 0));
-    cluster.state.release = release;
     cluster
 }
 
 fn with_worker() -> Cluster {
-    let mut cluster = Cluster::of_third_release();
-    cluster.state.release = Release::FOURTH;
+    let mut cluster = Cluster::new();
     cluster.done(worker_token(1, "own", false));
     cluster.done(join(WORKER.0, 1));
     cluster
@@ -34,7 +32,7 @@ fn link(cluster: &Cluster, boot: BootId, peer: NodeId) -> LinkWorker {
 
 #[test]
 fn restart_keeps_the_jobs_and_a_copy_waits_for_the_lease() {
-    let mut cluster = with_busy_node(Release::FOURTH);
+    let mut cluster = with_busy_node();
     let restarted = BootId::new(0, 2);
     cluster.done(register(NODE, restarted));
     assert_eq!(cluster.state.held_jobs(NODE).count(), 1);
@@ -46,14 +44,9 @@ fn restart_keeps_the_jobs_and_a_copy_waits_for_the_lease() {
 
 #[test]
 fn node_without_jobs_moves_at_once() {
-    let mut cluster = with_busy_node(Release::FOURTH);
+    let mut cluster = with_busy_node();
     cluster.finish(job(1, 0), Outcome::Succeeded);
     cluster.done(register(NODE, BootId::new(1, 2)));
-}
-
-#[test]
-fn upgraded_node_keeps_its_jobs_although_its_earlier_id_was_random() {
-    with_busy_node(Release::THIRD).done(register(NODE, BootId::new(1, 2)));
 }
 
 #[test]

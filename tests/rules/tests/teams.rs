@@ -14,7 +14,7 @@ use state_machine::{Command, CreateOwnToken, CreateToken};
 
 use crate::support::{Cluster, NODE, REPO, START, job, push_to_main, put_environment, put_named_repo, run};
 
-const ADA: u128 = 21;
+pub const ADA: u128 = 21;
 const BOB: u128 = 22;
 const APP: RepoId = RepoId(7);
 
@@ -23,7 +23,10 @@ fn sealed(byte: u8) -> Sealed {
 }
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of_third_release();
+    with_people(Cluster::new())
+}
+
+pub fn with_people(mut cluster: Cluster) -> Cluster {
     let settings = ConnectionSettings {
         kind: ConnectionKind::Gitea,
         url: "https://forge.example".to_owned(),
@@ -223,6 +226,10 @@ fn only_reviewers_review_and_not_their_own_push() {
     assert!(refusal(cluster.apply_by(BOB, review(false))).contains("the reviewers forge:ada"));
     assert!(refusal(cluster.apply_by(ADA, review(true))).contains("approving it yourself"));
     cluster.done(environment(Principal::Group { connection: "forge".into(), name: "acme".to_owned() }));
+    assert!(refusal(cluster.apply_by(BOB, review(true))).contains("cannot be told from the pusher"));
+    cluster.state.connections.update(&"forge".into(), |connection| {
+        *Arc::make_mut(&mut connection.settings).has_forge_names = true;
+    });
     assert_eq!(cluster.apply_by(BOB, review(true)), Reply::Done);
 }
 
@@ -260,7 +267,9 @@ fn enabled_repository_keeps_its_id_and_exact_grants_through_a_rename() {
         assert_eq!(cluster.state.repos.get(&APP).unwrap().clone_url, facts(name).clone_url);
     }
     assert_eq!(cluster.apply_by(ADA, state_machine::DisableRepo { repo: APP }.into()), Reply::Done);
-    assert!(cluster.refused(enable("acme/shop")).contains("enabling it by a rule"));
+    let Command::EnableRepo(mut again) = enable("acme/shop") else { unreachable!() };
+    again.expected_version = cluster.state.repos.get(&APP).map(|repo| repo.version);
+    assert!(cluster.refused(Command::EnableRepo(again)).contains("enabling it by a rule"));
 }
 
 fn fetch_error(cluster: &Cluster) -> Arc<str> {
@@ -324,13 +333,13 @@ fn only_an_administrator_enables_a_repository_that_was_registered_by_hand() {
 
 #[test]
 fn reading_the_triggers_does_not_stand_in_for_a_found_push() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let accept = |id: u8, key: &str, only_path: &str| state_machine::AcceptDelivery {
         id: domain::DeliveryId(id.into()),
         repo: REPO,
         key: key.to_owned(),
         digest: [id; 32],
-        event: Event { sender: String::new(), ..push_to_main() },
+        event: Event { before: "a".to_owned(), commit: "b".to_owned(), ..push_to_main() },
         only_path: only_path.to_owned(),
     };
     cluster.apply(accept(1, "", domain::ONLY_TRIGGERS));
@@ -342,7 +351,7 @@ fn reading_the_triggers_does_not_stand_in_for_a_found_push() {
 
 #[test]
 fn failed_expansion_in_shadow_reports_nothing() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster
         .done(state_machine::SetShadow { repo: REPO, shadow: Some(domain::Shadow { has_secrets: false }) });
     cluster.push(vec![domain::NewRun::failed(RunId(1), "ci.yml".to_owned(), "it is too large".to_owned())]);

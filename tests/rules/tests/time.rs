@@ -5,7 +5,7 @@ use std::sync::Arc;
 use domain::{
     Event, EventKind, NewJob, Outcome, Policy, Right, Schedule, TimeJump, Timestamp, TokenId, Triggers,
 };
-use state_machine::{CreateJoinToken, CreateToken, PutPolicy, SetTime};
+use state_machine::{CreateJoinToken, CreateToken, PutPolicy};
 
 use crate::support::workers::{hash, job_for, pool};
 use crate::support::{Cluster, REPO, START, job, run, submit};
@@ -16,17 +16,6 @@ const DAY: u64 = 24 * HOUR;
 const YEAR: u64 = 365 * DAY;
 
 impl Cluster {
-    fn set_time(&mut self, to: u64) {
-        self.at(to).done(SetTime { to: Timestamp(to) });
-    }
-
-    /// Lets time pass as an idle leader does.
-    fn idle_until(&mut self, end: u64) {
-        while self.now < end {
-            self.set_time(end.min(self.now + 6 * HOUR));
-        }
-    }
-
     fn create_token_until(&mut self, id: u64, end: u64) {
         self.done(CreateToken {
             id: TokenId(id.into()),
@@ -49,7 +38,7 @@ impl Cluster {
 
 #[test]
 fn skipped_time_counts_towards_no_deadline() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let deadline = START + 10 * DAY;
     assert!(!cluster.at(START + YEAR).has_passed(deadline), "no entry has recorded the jump yet");
     assert!(cluster.has_passed(START), "this was over before the jump");
@@ -62,7 +51,7 @@ fn skipped_time_counts_towards_no_deadline() {
 
 #[test]
 fn outages_add_up_and_are_forgotten_once_they_delay_nothing() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let deadline = START + 2 * DAY;
     cluster.set_time(START + 3 * DAY);
     cluster.idle_until(START + 4 * DAY);
@@ -78,7 +67,7 @@ fn outages_add_up_and_are_forgotten_once_they_delay_nothing() {
 
 #[test]
 fn idle_leader_writes_often_enough_that_no_jump_is_recorded() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     let mut entries = 0;
     for hour in 1..=100 {
         if cluster.state.needs_time(Timestamp(START + hour * HOUR)) {
@@ -87,12 +76,11 @@ fn idle_leader_writes_often_enough_that_no_jump_is_recorded() {
         }
     }
     assert_eq!((entries, cluster.state.time_jumps.len()), (14, 0));
-    assert!(!Cluster::of_third_release().state.needs_time(Timestamp(YEAR)), "release 0.3 lacks the command");
 }
 
 #[test]
 fn token_outlives_a_jump_by_a_day_at_most_and_works_again_after_the_correction() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.create_token_until(1, START + 30 * DAY);
     cluster.create_token_until(2, START + HOUR);
     cluster.set_time(START + YEAR);
@@ -110,7 +98,7 @@ fn token_outlives_a_jump_by_a_day_at_most_and_works_again_after_the_correction()
 
 #[test]
 fn jump_forgets_no_webhook_and_fails_no_waiting_job() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![job_for("gpu")])]);
     let keys = cluster.state.keys.len();
     cluster.set_time(START + YEAR);
@@ -122,10 +110,9 @@ fn jump_forgets_no_webhook_and_fails_no_waiting_job() {
     );
 }
 
-/// Release 0.3 has stored the time, and the cluster was upgraded afterwards.
 #[test]
 fn correction_restarts_what_a_future_time_has_stopped() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let mut policy = Policy::default();
     policy.cluster.starts_per_minute = Some(1);
     cluster.done(PutPolicy { policy: policy.into() });
@@ -141,7 +128,6 @@ fn correction_restarts_what_a_future_time_has_stopped() {
     cluster.event(Event::new(EventKind::Push), Vec::new(), Some(triggers));
     (1..=2).for_each(|id| drop(cluster.reply(submit(run(id, vec![NewJob::named("a")])))));
     cluster.finish(job(1, 0), Outcome::Succeeded);
-    cluster.upgrade_to_fourth_release();
 
     let now = START + 2 * HOUR;
     let join_token = CreateJoinToken {
@@ -172,7 +158,7 @@ fn correction_restarts_what_a_future_time_has_stopped() {
 
 #[test]
 fn small_lead_is_waited_out() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     assert!(!cluster.state.needs_time(Timestamp(START - 30_000)));
     cluster.set_time(START - 30_000);
     assert_eq!((cluster.state.now, cluster.state.time_jumps.len()), (Timestamp(START), 0));
@@ -180,7 +166,7 @@ fn small_lead_is_waited_out() {
 
 #[test]
 fn clock_that_starts_in_1970_ends_no_token() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.idle_until(3 * DAY);
     cluster.create_token_until(1, 30 * DAY);
     cluster.set_time(1000);
@@ -192,7 +178,7 @@ fn clock_that_starts_in_1970_ends_no_token() {
 
 #[test]
 fn correction_revives_no_join_token_that_has_expired_by_the_wrong_clock() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.set_time(START + YEAR);
     for (id, lifetime) in [(1, MINUTE), (2, HOUR)] {
         let expires_at = Timestamp(START + YEAR + lifetime);

@@ -36,7 +36,7 @@ fn trial_does_not_cancel_the_run_of_its_concurrency_group() {
         let concurrency = Concurrency { group: "deploy".into(), cancel_in_progress: true, queue_all: false };
         NewRun { concurrency: Some(concurrency), ..run(id, vec![NewJob::named("a")]) }
     };
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.push(vec![grouped(1)]);
     cluster.reply(trial(900, 1).into());
     cluster.expand(DeliveryId(900), vec![grouped(2)], None);
@@ -50,7 +50,7 @@ fn trial_does_not_cancel_the_run_of_its_concurrency_group() {
 
 #[test]
 fn only_the_changes_of_finished_trials_make_room() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     assert!(cluster.refused(trial(1, MAX_TRIAL_BYTES + 1)).contains("the limit is"));
     for id in 1..=(MAX_TRIALS_BYTES / MAX_TRIAL_BYTES) as u128 {
         cluster.reply(trial(id, MAX_TRIAL_BYTES).into());

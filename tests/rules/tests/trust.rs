@@ -87,7 +87,7 @@ fn deploy() -> NewJob {
 
 #[test]
 fn job_fails_once_its_environment_does_not_list_its_ref() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(environment(false, Some(&["refs/tags/v*", "main"]), None));
     cluster.push(vec![run(1, vec![deploy()])]);
     cluster.done(environment(true, None, None));
@@ -106,7 +106,7 @@ fn job_fails_once_its_environment_does_not_list_its_ref() {
 
 #[test]
 fn wait_timer_runs_once_and_beside_the_review() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(environment(true, None, Some(60)));
     cluster.push(vec![run(1, vec![deploy()]), run(2, vec![deploy()])]);
     let id = job(1, 0);
@@ -125,18 +125,18 @@ fn wait_timer_runs_once_and_beside_the_review() {
 
 #[test]
 fn shorter_wait_timer_applies_to_waiting_jobs() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(environment(false, None, Some(86_400)));
     cluster.push(vec![run(1, vec![deploy()])]);
     cluster.done(environment(false, None, Some(60)));
     assert_eq!(cluster.state.backoffs.get(&job(1, 0)).map(|until| until.0), Some(START + 60_000));
-    cluster.done(state_machine::RemoveEnvironment { repo: REPO, name: "live".to_owned() });
+    cluster.done(environment(false, None, Some(0)));
     assert_eq!(cluster.states(1), [Queued]);
 }
 
 #[test]
 fn limits_outlast_a_new_value_but_not_their_secret() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     let name = "KEY".to_owned();
     let value = Sealed(Arc::from(&b"sealed"[..]));
     let limits = SecretLimits { refs: vec!["main".to_owned()], ..SecretLimits::default() };
@@ -154,7 +154,7 @@ fn limits_outlast_a_new_value_but_not_their_secret() {
 
 #[test]
 fn another_source_is_another_repository_unless_it_was_renamed() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     cluster.done(state_machine::PutVariable { repo: REPO, name: "A".to_owned(), value: "1".to_owned() });
     cluster.done(environment(true, None, None));
     cluster.push(vec![run(1, vec![NewJob::named("a")])]);

@@ -38,7 +38,7 @@ fn queue(cluster: &Cluster) -> Vec<JobId> {
 
 #[test]
 fn longest_path_starts_first_also_when_its_job_is_queued_later() {
-    let mut cluster = with_history(Cluster::of_fourth_release());
+    let mut cluster = with_history(Cluster::new());
     push(&mut cluster, run(2, jobs()));
     assert_eq!(queue(&cluster), [job(2, 2), job(2, 1), job(2, 0)]);
     assert_eq!(cluster.plan().placements[0].job, job(2, 2));
@@ -50,7 +50,7 @@ fn longest_path_starts_first_also_when_its_job_is_queued_later() {
 
 #[test]
 fn priority_counts_more_than_the_path() {
-    let mut cluster = with_history(Cluster::of_fourth_release());
+    let mut cluster = with_history(Cluster::new());
     let mut urgent = jobs();
     urgent[0].priority = 1;
     push(&mut cluster, run(2, urgent));
@@ -58,16 +58,8 @@ fn priority_counts_more_than_the_path() {
 }
 
 #[test]
-fn path_counts_in_an_older_edition_too() {
-    let mut cluster = with_history(Cluster::of_third_release());
-    cluster.upgrade_to_fourth_release();
-    push(&mut cluster, run(2, jobs()));
-    assert_eq!(queue(&cluster), [job(2, 2), job(2, 1), job(2, 0)]);
-}
-
-#[test]
 fn path_leads_through_groups_and_a_new_job_counts_as_the_longest() {
-    let cluster = with_history(Cluster::of_fourth_release());
+    let cluster = with_history(Cluster::new());
     let group = JobForm::Group { fail_fast: false, max_parallel: 0 };
     let mut run = run(
         2,
@@ -85,7 +77,7 @@ fn path_leads_through_groups_and_a_new_job_counts_as_the_longest() {
 
 #[test]
 fn expected_end_follows_the_longest_path_or_the_slots_that_the_run_has() {
-    let mut cluster = with_history(Cluster::of_fourth_release());
+    let mut cluster = with_history(Cluster::new());
     let seconds_left = |cluster: &Cluster, run| {
         let end = cluster.state.expected_end(RunId(run), Timestamp(cluster.now))?;
         Some((end.0 - cluster.now) / SECOND)
@@ -118,7 +110,7 @@ fn job_overruns_far_beyond_its_earlier_times_unless_it_is_paused() {
         (vec![100, 500, 100], Some(560)),
         (vec![100, 100], None),
     ] {
-        let mut cluster = Cluster::of_fourth_release();
+        let mut cluster = Cluster::new();
         for (number, seconds) in (1..).zip(times) {
             cluster.push(vec![run(number, vec![NewJob::named("test")])]);
             work(&mut cluster, job(number, 0), seconds);
@@ -134,7 +126,7 @@ fn job_overruns_far_beyond_its_earlier_times_unless_it_is_paused() {
 
 #[test]
 fn expected_starts_follow_the_usual_times_until_one_is_unknown() {
-    let mut cluster = with_history(Cluster::of_fourth_release());
+    let mut cluster = with_history(Cluster::new());
     let resources = domain::Resources { cpu_millis: 9000, memory_mib: 1 };
     let fills_the_node = |key| NewJob { resources, ..NewJob::named(key) };
     cluster.push(vec![run(2, ["docs", "lint", "test", "new", "build"].map(fills_the_node).into())]);

@@ -5,26 +5,18 @@ use std::sync::Arc;
 use cluster_state::HoldReason;
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
-    AttemptDetails, DeliveryId, Edition, Event, EventKind, JobState, Material, MaterialKind, Materials,
-    NewJob, Outcome, Release, Reuse, RunId, RunPurpose, SetupReport, TrustLevel, VerifiedFacts, WarmUpWork,
+    AttemptDetails, DeliveryId, Event, EventKind, JobState, Material, MaterialKind, Materials, NewJob,
+    Outcome, Reuse, RunId, RunPurpose, SetupReport, TrustLevel, VerifiedFacts, WarmUpWork,
 };
-use state_machine::{Command, Progress, RaiseRelease, SwitchEdition};
+use state_machine::{Command, Progress};
 
 use crate::run_order::with_script;
-use crate::support::{Cluster, MAIN, NODE, REPO, expanded, job, node_facts, run};
+use crate::support::{Cluster, MAIN, REPO, expanded, job, run};
 
 const HOUR: u64 = 3600 * 1000;
 const NEXT: &str = "refs/heads/next";
 
-pub fn cluster_of(edition: Edition) -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
-    cluster
-}
-
-fn missed(why: &str) -> AttemptDetails {
+pub fn missed(why: &str) -> AttemptDetails {
     let reuse = Reuse::Miss { why: why.to_owned(), builder: None };
     AttemptDetails {
         setup: Some(SetupReport { lost_millis: 0.into(), steps: 2, millis: 1, reuse }),
@@ -39,7 +31,7 @@ fn compiled() -> AttemptDetails {
 }
 
 /// Runs the job of a new pull request into `next`. Returns the warm-up that it causes.
-fn pull_request(
+pub fn pull_request(
     cluster: &mut Cluster,
     id: u128,
     level: TrustLevel,
@@ -79,8 +71,7 @@ fn warm_up(cluster: &mut Cluster, delivery: DeliveryId, id: u128, outcome: Outco
 
 #[test]
 fn warm_up_takes_nothing_from_the_pull_request_and_runs_once() {
-    assert_eq!(pull_request(&mut cluster_of(Edition::V0_4), 1, TrustLevel::Fork, missed("mallory")), None);
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = Cluster::new();
     let delivery = pull_request(&mut cluster, 1, TrustLevel::Fork, missed("mallory")).unwrap();
     warm_up(&mut cluster, delivery, 100, Outcome::Succeeded);
     let record = cluster.state.runs.get(&RunId(100)).unwrap();
@@ -100,7 +91,7 @@ fn hourly_requests_are_limited_and_failures_double_the_wait() {
     for (outcome, wanted) in
         [(Outcome::Succeeded, Vec::from_iter(1..=12)), (Outcome::Failed, vec![1, 2, 4, 8, 16])]
     {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = Cluster::new();
         let mut hours = Vec::new();
         for hour in 1..=20_u128 {
             cluster.now += HOUR;
@@ -117,7 +108,7 @@ fn hourly_requests_are_limited_and_failures_double_the_wait() {
 
 #[test]
 fn whole_job_runs_once_a_day_and_only_where_it_can_save_time() {
-    let mut cluster = cluster_of(Edition::V0_5);
+    let mut cluster = Cluster::new();
     let materials = Materials::new(vec![Material::named(MaterialKind::Credential, "the secret KEY")]);
     assert_eq!(pull_request(&mut cluster, 1, TrustLevel::Branch, AttemptDetails::default()), None);
     assert_eq!(
@@ -137,7 +128,7 @@ fn whole_job_runs_once_a_day_and_only_where_it_can_save_time() {
 fn job_that_the_base_lacks_or_deploys_with_gets_no_run() {
     let deployment = NewJob { environment: Some("live".to_owned()), ..NewJob::named("test") };
     for of_base in [NewJob::named("other"), deployment] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = Cluster::new();
         let delivery = pull_request(&mut cluster, 1, TrustLevel::Branch, compiled()).unwrap();
         cluster.expand(delivery, vec![run(100, vec![of_base])], None);
         assert!(!cluster.state.runs.contains(&RunId(100)) && cluster.state.pending_deliveries.is_empty());
@@ -149,7 +140,7 @@ fn only_layers_that_were_built_from_nothing_ask_for_a_warm_up() {
     for (has_restored, has_saved, asks) in [(false, true, true), (true, true, false), (false, false, false)] {
         let layers = domain::LayerUse { has_restored, has_saved }.into();
         let used = AttemptDetails { layers, ..AttemptDetails::default() };
-        assert_eq!(pull_request(&mut cluster_of(Edition::V0_5), 1, TrustLevel::Branch, used).is_some(), asks);
+        assert_eq!(pull_request(&mut Cluster::new(), 1, TrustLevel::Branch, used).is_some(), asks);
     }
 }
 
@@ -160,7 +151,7 @@ fn job_that_may_publish_gets_only_its_set_up_warmed() {
         (TrustLevel::Branch, compiled(), "docker push app", false),
         (TrustLevel::Fork, missed("none"), "docker push app", true),
     ] {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = Cluster::new();
         let delivery = pull_request(&mut cluster, 1, level, used).unwrap();
         let mut runs = vec![with_script(run(100, vec![NewJob::named("test")]), step)];
         cluster.state.estimate_runs(REPO, &cluster.state.deliveries.get(&delivery).unwrap().event, &mut runs);
@@ -176,7 +167,7 @@ fn own_snapshot_waits_until_the_warm_up_has_ended_or_cannot_run() {
     for (of_base, can_run) in
         [(NewJob::named("test"), true), (NewJob::named("other"), false), (elsewhere, false)]
     {
-        let mut cluster = cluster_of(Edition::V0_5);
+        let mut cluster = Cluster::new();
         let mut used = missed("none");
         used.setup.as_mut().unwrap().reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(50)) };
         let delivery = pull_request(&mut cluster, 1, TrustLevel::Branch, used).unwrap();

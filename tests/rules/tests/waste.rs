@@ -86,7 +86,7 @@ fn schedule_is_named_from_its_third_failure_in_a_row_until_it_is_removed() {
 
 #[test]
 fn twin_is_the_same_job_and_commit_on_an_unprotected_branch() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     for (id, kind, git_ref, level, commit, key) in [
         (1, EventKind::PullRequest, "refs/pull/1/head", TrustLevel::Branch, "a", "test"),
         (2, EventKind::Push, "refs/heads/main", TrustLevel::ProtectedRef, "a", "test"),

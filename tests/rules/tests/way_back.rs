@@ -51,7 +51,7 @@ fn backups_of_a_removed_peer_are_forgotten_and_those_in_the_bucket_stay() {
     cluster.done(report(PEER, false));
     cluster.done(report(PEER, true));
     cluster.refused(report(WORKER, false));
-    cluster.done(RemoveMember { node: PEER, name: node_facts(PEER.0, "0.4.0").name });
+    cluster.done(RemoveMember { node: PEER, name: node_facts(PEER.0).name });
     assert_eq!(
         Vec::from_iter(cluster.state.backups.iter().map(|(place, _)| *place)),
         [report(PEER, true).place()]

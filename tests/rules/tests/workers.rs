@@ -53,7 +53,7 @@ fn token_admits_one_worker_to_its_pool() {
 
 #[test]
 fn reusable_token_admits_workers_until_it_is_revoked_or_expires() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     (8..=9).for_each(|token| cluster.done(worker_token(token, "own", true)));
     (2..=3).for_each(|node| cluster.done(join(node, 9)));
     assert_refused(&mut cluster, Join { name: name(2), ..join(4, 9) }, "removed first");
@@ -120,7 +120,7 @@ fn worker_keeps_no_copy() {
 #[test]
 fn worker_follows_no_log() {
     let mut cluster = with_busy_worker();
-    (4..=5).for_each(|peer| cluster.register(node_facts(peer, "0.3.0")));
+    (4..=5).for_each(|peer| cluster.register(node_facts(peer)));
     cluster.done(LinkWorker { worker: NodeId(2), peer: NodeId(5), claim: None.into() });
     assert_refused(
         &mut cluster,
@@ -229,7 +229,7 @@ fn reruns_and_rebuilds_of_an_older_fork_are_confined() {
 
 #[test]
 fn worker_that_somebody_has_removed_cannot_join_again_with_its_token() {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::new();
     cluster.done(state_machine::CreateToken {
         id: TokenId(1),
         name: "admin".to_owned(),

@@ -9,7 +9,7 @@ use crate::support::Cluster;
 
 #[test]
 fn every_enforced_policy_of_a_repository_lowers_its_permissions() {
-    let mut cluster = Cluster::of_third_release();
+    let mut cluster = Cluster::new();
     for (repos, allowed, is_enforced) in [
         ("*", &[("contents", true), ("issues", false), ("pages", true)][..], true),
         ("team/*", &[("contents", true), ("issues", true), ("checks", true)], true),

@@ -11,6 +11,7 @@ use crate::counts::Counts;
 use crate::node::SimNode;
 use crate::records::Records;
 use crate::requests::{Request, RequestOutcome, is_done};
+use crate::set_up;
 use crate::trace::Trace;
 
 /// After this many milliseconds, clients switch to new keys, to limit the length of each key's history.
@@ -54,6 +55,8 @@ pub struct Clients {
     runs: Vec<u64>,
     attempts: Vec<Attempt>,
     registered: bool,
+    /// Whether some node has shown that the cluster has the current release.
+    is_set_up: bool,
     counts: Counts,
     trace: Trace,
     /// Their requests and answers.
@@ -74,6 +77,7 @@ impl Clients {
             runs: Vec::new(),
             attempts: Vec::new(),
             registered: false,
+            is_set_up: false,
             counts,
             trace,
             records: Records::default(),
@@ -158,6 +162,10 @@ impl Clients {
             return;
         }
         let any = running[self.rng.random_range(0..running.len())];
+        self.is_set_up |= nodes[any].store().is_some_and(|store| set_up::is_complete(&store.state()));
+        if self.registered && !self.is_set_up {
+            return;
+        }
         let Some(request) = nodes[any].store().map(|store| self.choose(now, store)) else { return };
         // A follower does not forward such a request, and its client would only wait for the time limit.
         let leads =

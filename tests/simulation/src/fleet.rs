@@ -13,11 +13,12 @@ use rand::seq::IteratorRandom;
 use rand::{Rng, RngExt, SeedableRng};
 use state_machine::{
     AddMachines, Command, CreateJoinToken, CreateWorkerToken, ForgetMachine, Join, LinkWorker,
-    NodeRegistration, PutPool, RaiseRelease, RemoveWorker, RetireMachine,
+    NodeRegistration, PutPool, RemoveWorker, RetireMachine,
 };
 
 use crate::counts::Counts;
 use crate::node::SimNode;
+use crate::set_up;
 
 /// The pause between two commands in milliseconds.
 const INTERVAL: u64 = 25;
@@ -47,6 +48,9 @@ impl Fleet {
                 continue;
             };
             let state = store.state();
+            if !set_up::is_complete(&state) {
+                continue;
+            }
             let Some(command) = preparation(&state).or_else(|| self.choose(&state, node.id?)) else {
                 continue;
             };
@@ -116,17 +120,6 @@ impl Fleet {
 
 /// Returns the next command that the cluster needs before workers can join.
 fn preparation(state: &ClusterState) -> Option<Command> {
-    if state.release < Release::current() {
-        let registered = state.nodes.iter().map(|(id, node)| (id, &node.name, &node.cluster_addr));
-        let admitted = state.admitted.iter().map(|(id, node)| (id, &node.name, &node.cluster_addr));
-        let is_old = |id| {
-            state.nodes.get(id).is_none_or(|node| Release::from_version(&node.version) < Release::current())
-        };
-        return Some(match registered.chain(admitted).find(|(id, ..)| is_old(*id)) {
-            Some((id, name, addr)) => registration(*id, name, addr),
-            None => RaiseRelease { to: Release::current() }.into(),
-        });
-    }
     if !state.join_tokens.contains(&TOKEN) {
         let expires_at = state.now.plus_millis(TOKEN_MILLIS);
         let token = CreateJoinToken { id: TOKEN, name: "workers".to_owned(), hash: hash(1), expires_at };

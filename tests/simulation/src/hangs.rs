@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::tasks::{PROOF_INTERVAL, ProofState, Task, TaskBoard, TaskEvent, TaskHost};
-use domain::Release;
 use raft_store::Store;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -89,14 +88,7 @@ fn write_through(node: &SimNode) -> Slot<()> {
 impl World {
     pub(crate) fn live_with_hang(&mut self, rng: &mut SmallRng) -> Result<(), String> {
         let all = Vec::from_iter(0..self.nodes.len());
-        // Only the present release tests links with large messages.
         self.write_through_each(&all, self.now + WORK_AROUND)?;
-        self.wait_until(self.now + WORK_AROUND, "the members agree on the release", |world| {
-            world
-                .nodes
-                .iter()
-                .all(|node| node.store().is_some_and(|store| store.state().release == Release::current()))
-        })?;
 
         let leads =
             |index: &usize| self.nodes[*index].store().is_some_and(|store| store.leadership().borrow().is_me);

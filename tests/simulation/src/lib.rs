@@ -16,6 +16,7 @@ mod node;
 mod operator;
 mod records;
 mod requests;
+mod set_up;
 mod trace;
 mod wall_clock;
 mod watch;

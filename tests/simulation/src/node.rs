@@ -3,14 +3,14 @@
 //! The end of the process drops the runtime, and with it everything that ran in the node.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::tasks::TaskBoard;
 use domain::{BootId, ClusterId, NodeId, Timestamp};
-use raft_store::disk::Disk;
+use raft_store::disk::{Disk, atomic_file};
 use raft_store::random::Random;
-use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
+use raft_store::{Bearer, Compaction, LogSizes, Options, Store, TOKEN_FILE, Timings, Voting, identity};
 use rand::Rng as _;
 use tokio::runtime::{Builder, Runtime};
 
@@ -18,6 +18,11 @@ use crate::disk::MemoryDisk;
 use crate::hangs;
 use crate::network::{Dial, SimNetwork};
 use crate::wall_clock::WallClock;
+
+const ADMIN_SECRET: &str = "troupe_admin";
+
+/// The first token of every simulated cluster.
+pub static ADMIN: LazyLock<Bearer> = LazyLock::new(|| Bearer::new(ADMIN_SECRET));
 
 /// Settings shared by all nodes.
 #[derive(Debug, Clone)]
@@ -298,6 +303,11 @@ async fn open(
 ) -> Result<(Store, NodeId), String> {
     let data_dir = data_dir(index);
     let node = identity::load_or_create(&disk, &data_dir).map_err(|error| error.to_string())?;
+    let token_file = data_dir.join(TOKEN_FILE);
+    if !disk.list(&data_dir).is_ok_and(|files| files.contains(&token_file)) {
+        atomic_file::write(&disk, &token_file, ADMIN_SECRET.as_bytes()).map_err(|error| error.to_string())?;
+    }
+
     let options = Options {
         data_dir,
         node,
@@ -306,7 +316,6 @@ async fn open(
         cluster_addr: SimNetwork::addr(index),
         seeds: setting.seeds,
         bootstrap_expect: setting.expect,
-        edition: None,
         tasks,
         incoming: Box::new(network.start(index)),
         transport: Arc::new(Dial { network, from: index }),

@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use clock::Clock;
 use domain::{NodeId, Reply, Timestamp, TokenId};
-use raft_store::Store;
+use raft_store::{Bearer, Store};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use sha2::{Digest, Sha256};
 use state_machine::Command;
 
 use crate::counts::Counts;
 use crate::network::SimNetwork;
-use crate::node::{SimNode, Slot, leave, take};
+use crate::node::{ADMIN, SimNode, Slot, leave, take};
 
 /// The interval between two checks in milliseconds.
 const INTERVAL: u64 = 400;
@@ -63,7 +64,7 @@ impl Operator {
         match (lost, outside.and_then(|node| Some((node.index, node.id?)))) {
             (Some(id), _) => self.at_some_node(nodes, |store, done| async move {
                 // Ignore the result: the state shows whether it succeeded.
-                drop(store.remove_member(id).await);
+                drop(store.on_behalf_of(&ADMIN).remove_member(id).await);
                 leave(&done, ());
             }),
             (None, Some((index, id))) => {
@@ -87,7 +88,7 @@ impl Operator {
         let counts = self.counts.clone();
         if let Some(store) = nodes[from].store().cloned() {
             nodes[from].spawn(async move {
-                if store.transfer_leader(to).await.is_ok() {
+                if store.on_behalf_of(&ADMIN).transfer_leader(to).await.is_ok() {
                     counts.add("leadership handed over");
                 }
             });
@@ -144,14 +145,15 @@ impl Operator {
 }
 
 async fn let_in(store: &Store, index: usize, node: NodeId, number: u64, at: Timestamp) -> Option<Reply> {
-    let hash = [number as u8; 32];
+    let secret = format!("join {number}");
+    let hash = Sha256::digest(&secret).into();
     let token = Command::from(state_machine::CreateJoinToken {
         id: TokenId(u128::from(number)),
         name: format!("token {number}"),
         hash,
         expires_at: at.plus_millis(TOKEN),
     });
-    store.propose(token).await.ok()?;
+    store.on_behalf_of(&ADMIN).propose(token).await.ok()?;
     let join = Command::from(state_machine::Join {
         token_hash: hash,
         node,
@@ -159,5 +161,5 @@ async fn let_in(store: &Store, index: usize, node: NodeId, number: u64, at: Time
         cluster_addr: SimNetwork::addr(index),
         request: hash,
     });
-    store.propose(join).await.ok().map(|committed| committed.reply)
+    store.on_behalf_of(&Bearer::new(&secret)).propose(join).await.ok().map(|committed| committed.reply)
 }

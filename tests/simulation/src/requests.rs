@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{
-    AttemptId, BootId, Capacity, Condition, Fence, JobId, Labels, NewJob, NewRun, NodeId, Outcome, Reply,
-    RepoId, Resources, RunId, Sealed, SpecBytes, Timestamp,
+    AttemptId, BootId, Capacity, Condition, Fence, JobId, Labels, NewJob, NewRun, NodeId, Outcome, Release,
+    Reply, RepoId, Resources, RunId, Sealed, SpecBytes, Timestamp,
 };
 use raft_store::{Committed, ProposeError, Store};
 use state_machine::{AttemptReport, Command, NodeRegistration, Placement, Progress};
 
 use crate::history::JobState;
+use crate::node::ADMIN;
 
 /// The node that jobs are placed on. It exists only in the replicated state, not in the simulated cluster.
 const WORKER: NodeId = NodeId(1);
@@ -75,7 +76,7 @@ impl Request {
                 Err(error) => RequestOutcome::Failed(error),
             };
         };
-        match store.propose(command).await {
+        match store.on_behalf_of(&ADMIN).propose(command).await {
             Ok(committed) => RequestOutcome::Committed(committed),
             Err(error) => RequestOutcome::Failed(error),
         }
@@ -204,7 +205,7 @@ fn worker() -> Option<NodeRegistration> {
             resources: Resources { cpu_millis: u32::MAX, memory_mib: u32::MAX },
             slots: u16::MAX,
         },
-        version: "simulated".to_owned(),
+        version: Release::current().to_string(),
     })
 }
 

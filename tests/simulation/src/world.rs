@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use domain::Release;
 use raft_store::{Compaction, LogSizes, Store, Timings, Voting};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -20,6 +19,7 @@ use crate::health::HealthChecker;
 use crate::network::SimNetwork;
 use crate::node::{Setting, SimNode, Turn};
 use crate::operator::Operator;
+use crate::set_up;
 use crate::trace::Trace;
 use crate::watch::InvariantChecker;
 
@@ -161,7 +161,6 @@ impl World {
         Ok(())
     }
 
-    /// Comes after the clients, because workers need a release in which followers may not forward the clients' commands.
     fn live_with_workers(&mut self, millis: u64) -> Result<(), String> {
         let mut fleet = Fleet::new(self.rng.next_u64(), self.counts.clone());
         for _ in 0..millis {
@@ -206,6 +205,7 @@ impl World {
         self.clock.store(self.now, Ordering::Relaxed);
         self.network.advance(self.now);
         self.start_nodes()?;
+        set_up::step(self.now, &self.nodes);
         self.clients.step(self.now, &self.nodes, may_ask)?;
         self.operator.step(self.now, &mut self.nodes);
         for index in 0..self.nodes.len() {
@@ -337,14 +337,7 @@ impl World {
             Class::Pause if runs => self.nodes[index].paused_until = self.now + millis,
             Class::ClockJump => {
                 let index = if self.has_one_wrong_clock { 0 } else { index };
-                // Before release 0.4, a majority that is a year ahead makes the clients' idempotency keys expire.
-                let survives_years = self.has_one_wrong_clock
-                    || self
-                        .nodes
-                        .iter()
-                        .filter_map(SimNode::store)
-                        .any(|store| store.state().release >= Release::FOURTH);
-                let is_far = survives_years && (millis / 100) % 2 == 1;
+                let is_far = (millis / 100) % 2 == 1;
                 let range = 2.0 * if is_far { YEAR } else { HOUR };
                 self.nodes[index].clock.skew(((strength - 0.5) * range) as i64);
             }

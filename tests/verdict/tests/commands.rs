@@ -16,13 +16,14 @@ pub const PLAYED: &str = "
     PutRepo RemoveRepo EnableRepo DisableRepo SwitchRepo UpdateLinkedRepo SwitchWorkflow SetShadow SetProtectedBranches
     PutEnvironment RemoveEnvironment PutPolicy PutConnection RemoveConnection
     CreateToken RevokeToken CreateOwnToken RevokeOwnToken SignIn RenewPerson RemovePerson PutRole RemoveRole
-    InitCluster RaiseRelease SwitchEdition SetTime AnnounceKeys AnnounceSettings AdoptSettings
+    InitCluster RaiseRelease SetTime AnnounceKeys AnnounceSettings AdoptSettings
     RegisterNode AnnounceTraits SetDrain LoseNode RemoveMember
     PutPool RemovePool AddMachines Join LinkWorker RemoveWorker RetireMachine ForgetMachine
 ";
 
 /// These touch no run, ref, status, approval or stored file. Each comes with what it does instead.
 pub const NOT_PLAYED: &[(&str, &str)] = &[
+    ("SwitchPreset", "is refused from release 0.7 on"),
     ("StoreSecret", "stores a sealed value, which a node reads when it starts a job"),
     ("DeleteSecret", "removes a sealed value, and leaves the jobs that use it as they are"),
     ("StoreVariable", "stores a value that only expressions read"),

@@ -105,7 +105,7 @@ impl World {
                 reason: "git is down".to_owned(),
                 not_before: state.now,
             });
-        } else if self.has_bad_luck(20) && !self.model.settings.is_old {
+        } else if self.has_bad_luck(20) {
             self.must(CancelDelivery { delivery: id, sender: self.sender(User::Admin) });
             self.model.builds.excused.insert((git_ref.clone(), commit));
             self.model.builds.abandoned.insert(commit);
@@ -126,10 +126,9 @@ impl World {
                 Vec::new()
             }
         };
-        let is_new = !self.model.settings.is_old;
         let finding = if arrival == Arrival::InOrder { MoveFinding::Filtered } else { MoveFinding::Late };
         if !workflows.is_empty() && is_move(event) && start.purpose == Purpose::Real {
-            self.model.builds.tested.insert((commit, event.git_ref.clone()), is_new);
+            self.model.builds.tested.insert((commit, event.git_ref.clone()));
             if self.one_in(2) {
                 self.empty_outbox();
                 self.model.check_unexpanded(commit, self.statuses.entry(commit).or_default());
@@ -159,10 +158,8 @@ impl World {
             reason: String::new(),
             triggers: Some(self.triggers()),
             numbers_from: None,
-            finding: if is_new { finding } else { MoveFinding::Unread }.into(),
-            summary: (is_new && event.kind.checks_commit())
-                .then(|| Arc::new(summarize(event, &workflows)))
-                .into(),
+            finding: finding.into(),
+            summary: event.kind.checks_commit().then(|| Arc::new(summarize(event, &workflows))).into(),
             merge: event.merge.clone(),
             verified: checked.verified,
         });
@@ -172,7 +169,6 @@ impl World {
                 new.id,
                 Start { work: Work { workflow, ..start.work.clone() }, ..start.clone() },
             );
-            run.knows_effects = is_new;
             let is_due = |job: &&NewJob| {
                 job.needs.is_empty()
                     && job.condition != Condition::Never
@@ -346,8 +342,7 @@ impl World {
         NewJob {
             labels: Labels::from_iter([if self.has_bad_luck(25) { MISSING_LABEL } else { "linux" }]),
             environment: (key == "deploy").then(|| ENVIRONMENT.to_owned()),
-            may_fail: key == "test" && self.one_in(8)
-                || key == "deploy" && !self.model.settings.is_old && self.one_in(4),
+            may_fail: key == "test" && self.one_in(8) || key == "deploy" && self.one_in(4),
             retry: if key == "test" && self.one_in(4) { once_more } else { Retry::default() },
             ..NewJob::named(key)
         }

@@ -52,7 +52,7 @@ impl World {
             }
             JobState::Queued if !is_served(&job.labels) => self.give_up_on(id),
             JobState::Queued => {
-                if !self.model.settings.is_old && self.last_index().is_multiple_of(16) {
+                if self.last_index().is_multiple_of(16) {
                     assert!(!self.apply(Some(User::Robot), PrioritizeRun { run }), "it needs a maintainer");
                     self.apply(Some(User::Admin), PrioritizeRun { run });
                 }

@@ -1,23 +1,23 @@
-//! Moves of the cluster itself: nodes come and go, pools change, time passes, and the release is raised.
+//! Moves of the cluster itself: nodes come and go, pools change, and time passes.
 
 use std::sync::Arc;
 
 use cluster_state::Retention;
 use domain::limits::DAY_MILLIS;
 use domain::{
-    BootId, Capacity, Edition, JobId, Labels, NewJob, NewRun, NodeId, NodeName, NodeProperties, PoolSettings,
-    Release, Resources, RunId, Timestamp, TrustLevel,
+    BootId, Capacity, JobId, Labels, NewJob, NewRun, NodeId, NodeName, NodeProperties, PoolSettings, Release,
+    Resources, RunId, Timestamp, TrustLevel,
 };
 use state_machine::{
     AddMachines, AdoptSettings, AnnounceSettings, AnnounceTraits, CancelRun, ExpireJobs, ForgetMachine, Join,
     LinkWorker, LoseNode, NodeRegistration, PutPool, RaiseRelease, RemoveMember, RemovePool, RemoveWorker,
-    RetireMachine, SetDrain, SetTime, SubmitRun, SwitchEdition,
+    RetireMachine, SetDrain, SetTime, SubmitRun,
 };
 
 use crate::cluster::digest_of;
 use crate::expansion::specs;
 use crate::model::User;
-use crate::world::{NODES, REPO, World};
+use crate::world::{NODES, World};
 
 const BOOT: BootId = BootId(1);
 const SIDE_POOL: &str = "side";
@@ -50,10 +50,6 @@ fn pool(name: &str, level: TrustLevel) -> PutPool {
 }
 
 impl World {
-    fn release_of_nodes(&self) -> Release {
-        if self.model.settings.is_old { Release::FOURTH } else { Release::SIXTH }
-    }
-
     fn register(&mut self, node: NodeId) {
         self.must(NodeRegistration {
             node,
@@ -63,22 +59,15 @@ impl World {
             http_addr: "h:2".to_owned(),
             labels: Labels::from_iter(["linux"]),
             capacity: CAPACITY,
-            version: format!("{}.0", self.release_of_nodes()),
+            version: format!("{}.0", Release::current()),
         });
         self.model.trust.machines.entry(node).or_insert(TrustLevel::ProtectedRef);
     }
 
     pub fn start_nodes(&mut self) {
         NODES.into_iter().for_each(|node| self.register(node));
-        self.must(RaiseRelease { to: self.release_of_nodes() });
+        self.must(RaiseRelease { to: Release::current() });
         self.must(AnnounceTraits { node: NODES[1], boot: BOOT, traits: properties(SIDE_POOL) });
-    }
-
-    pub fn upgrade(&mut self) {
-        self.note("the cluster is upgraded from release 0.4");
-        self.model.settings.is_old = false;
-        self.start_nodes();
-        self.must(SwitchEdition { to: Edition::V0_5, includes_cluster: true, repos: vec![REPO] });
     }
 
     pub fn change_machines(&mut self) {

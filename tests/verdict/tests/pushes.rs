@@ -38,7 +38,6 @@ impl World {
         let previous =
             self.model.repository.moves.iter().rfind(|one| one.git_ref == git_ref).and_then(|one| one.from);
         let to = match self.draw(24) {
-            _ if self.model.settings.is_old => Some(self.commit_on(head)),
             0 => return self.push_tags(1, pusher),
             1 if self.model.builds.many_tags.is_empty() => return self.push_tags(MANY_TAGS, pusher),
             2 | 3 if previous.is_some() => previous,
@@ -92,7 +91,6 @@ impl World {
 
     fn send_webhook(&mut self, at: usize) {
         match self.draw(10) {
-            _ if self.model.settings.is_old => self.deliver_webhook(at),
             0 | 1 => self.note("  its webhook is lost"),
             2..5 => self.webhooks.push(at),
             5 => {
@@ -148,7 +146,7 @@ impl World {
             let commit = reported.all.remove(0).event.commit;
             reported.deleted.push(forge::RefChange { git_ref: git_ref.clone(), commit });
         }
-        let is_fetched = !self.model.settings.is_old && self.one_in(12);
+        let is_fetched = self.one_in(12);
         for command in self.commands_for(reported) {
             match command {
                 Command::AcceptDelivery(accept) if is_fetched => {

@@ -47,7 +47,7 @@ impl World {
     pub fn repeat_run(&mut self) {
         if self.one_in(6) {
             self.rebuild();
-        } else if !self.model.settings.is_old && self.one_in(3) {
+        } else if self.one_in(3) {
             self.roll_back();
         } else if let Some(of) = self.pick_finished_run() {
             self.rerun(of);
@@ -103,7 +103,7 @@ impl World {
     }
 
     fn add_rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, by: User) {
-        if scope == Some(RerunScope::Job(DEPLOYMENT)) && !self.model.settings.is_old {
+        if scope == Some(RerunScope::Job(DEPLOYMENT)) {
             self.model.want_again(of, id);
         }
         for (job, record) in self.state.jobs_of(id) {
@@ -127,7 +127,6 @@ impl World {
             involved: [by].into(),
             is_spoiled,
             is_rollback,
-            knows_effects: old.knows_effects,
             ..RunModel::new(old.first, Start { purpose, ..old.start.clone() })
         };
         self.let_tag_start(of);

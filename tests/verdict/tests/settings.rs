@@ -37,7 +37,6 @@ fn facts(name: &str, is_archived: bool) -> ForgeFacts {
 
 impl World {
     pub fn set_up(&mut self) {
-        self.model.settings.is_old = self.one_in(5);
         self.model.settings.is_linked = self.one_in(2);
         self.model.settings.has_follower = self.one_in(3);
         self.note(format!("the cluster starts with {:?}", self.model.settings));
@@ -47,7 +46,7 @@ impl World {
             cluster: ClusterId(1),
             token: self.tokens[&User::Admin],
             token_hash: [1; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         });
         self.start_nodes();
         self.must(AnnounceKeys { node: NODES[0], keys: [KeyId([1; 4])].into() });
@@ -167,12 +166,11 @@ impl World {
             self.must(SwitchRepo { repo: REPO, is_enabled: true });
         } else {
             let EnableRepo { facts, webhook_secret, access, .. } = enable;
-            let mut settings =
-                domain::Repo::new(facts.name.clone(), facts.clone_url.clone(), webhook_secret.clone());
-            cluster_state::options::write_defaults(&mut settings, self.state.edition());
+            let settings =
+                self.state.new_repo(facts.name.clone(), facts.clone_url.clone(), webhook_secret.clone());
             self.must(PutRepo {
                 access,
-                cancels_replaced: (!self.model.settings.is_old).into(),
+                cancels_replaced: true.into(),
                 checks: settings.checks,
                 trust: settings.trust,
                 poll_seconds: 60.into(),

@@ -74,10 +74,6 @@ impl World {
     pub fn play(seed: u64) -> Self {
         let mut world = Self::new(seed);
         world.set_up();
-        if world.model.settings.is_old {
-            (0..MOVES_PER_ROUND / 2).for_each(|_| world.make_move());
-            world.upgrade();
-        }
         for _ in 0..ROUNDS {
             (0..MOVES_PER_ROUND).for_each(|_| world.make_move());
             world.calm_down();
@@ -90,8 +86,7 @@ impl World {
     }
 
     fn make_move(&mut self) {
-        // Release 0.4 has the faults that the later moves would show.
-        match self.draw(if self.model.settings.is_old { 60 } else { 100 }) {
+        match self.draw(100) {
             0..7 => self.push(),
             7..12 => self.send_event(),
             12..24 => _ = self.expand_next() || self.advance_job(),

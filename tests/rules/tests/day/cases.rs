@@ -100,8 +100,8 @@ fn cancelled_push_saves_machine_time_and_waits_for_its_successor() {
 fn pull_request_gets_most_of_the_cpus_beside_a_running_schedule() {
     let arrivals = vec![arrival(0, Source::Schedule, &[HOUR]), arrival(MINUTE, PULL_REQUEST, &[4 * MINUTE])];
     let agenda = Agenda::new(2, arrivals);
-    let waits = [Side::OLD, Side::TODAY].map(|side| replay(&agenda, side).waits_for_verdict()[0] / SECOND);
-    assert_eq!(waits, [8 * 60, 5 * 60]);
+    // With equal shares, it would take eight minutes.
+    assert_eq!(replay(&agenda, Side::TODAY).waits_for_verdict()[0] / SECOND, 5 * 60);
 }
 
 #[test]

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use cluster_state::invariants::{check_state, check_step};
 use domain::{
-    Capacity, Coverage, DeliveryId, Edition, EventKind, ExpansionSummary, Fence, JobId, MoveFinding, NodeId,
-    Outcome, Release, Reply, RepoId, Resources, RunId, Timestamp,
+    Capacity, Coverage, DeliveryId, EventKind, ExpansionSummary, Fence, JobId, MoveFinding, NodeId, Outcome,
+    Reply, RepoId, Resources, RunId, Timestamp,
 };
 use planner::Planner;
 use state_machine::{
-    Apply, AssignExpansion, AttemptReport, Command, Effect, Entry, NodeRegistration, Progress, RaiseRelease,
-    SwitchEdition,
+    Apply, AssignExpansion, AttemptReport, Command, Effect, Entry, NodeRegistration, Progress,
 };
 
 use super::agenda::{Agenda, JobName, PlannedRun};
 use super::cpus::Host;
 use super::expansion::{build_event, build_facts, build_run};
 use super::trace::{JobTrace, RunTrace, Trace};
-use crate::support::{NODE, START, accept_for, expanded, node_facts, put_named_repo};
+use crate::support::{Cluster, NODE, START, accept_for, expanded, node_facts, put_named_repo};
 
 /// Machines have 4 GiB for each CPU, and a node offers three quarters of that.
 const MIB_PER_CPU: u32 = 3 * 1024;
@@ -28,13 +27,14 @@ const MIB_PER_CPU: u32 = 3 * 1024;
 #[derive(Clone, Copy)]
 pub struct Side {
     pub name: &'static str,
-    pub edition: Edition,
+    /// Returns the empty cluster in which the day begins.
+    pub new_cluster: fn() -> Cluster,
     pub has_fitted_slots: bool,
     pub red: Red,
     pub cancels_replaced: bool,
 }
 
-/// When a person learns of a failure. An edition changes both this and the order, so the last two variants exist to
+/// When a person learns of a failure. Release 0.4 differs in both this and the order, so the last two variants exist to
 /// tell the effects apart.
 #[derive(Clone, Copy)]
 pub enum Red {
@@ -44,19 +44,20 @@ pub enum Red {
 }
 
 impl Side {
+    /// Shows that the faults are found where they occur.
     pub const OLD: Self = Self {
         name: "0.4",
-        edition: Edition::V0_4,
+        new_cluster: crate::replay::cluster_with_arrival_order,
         has_fitted_slots: false,
         red: Red::AsReported,
         cancels_replaced: false,
     };
     pub const SLOTS: Self = Self { name: "only slots", has_fitted_slots: true, ..Self::OLD };
     pub const ORDER: Self =
-        Self { name: "only order", edition: Edition::V0_5, red: Red::AtEndOfRun, ..Self::OLD };
+        Self { name: "only order", new_cluster: Cluster::default, red: Red::AtEndOfRun, ..Self::OLD };
     pub const RED: Self = Self { name: "only red at once", red: Red::AtEndOfJob, ..Self::OLD };
-    pub const TODAY: Self = Self { name: "0.5", edition: Edition::V0_5, ..Self::SLOTS };
-    pub const CANCELLING: Self = Self { name: "0.5, cancelling", cancels_replaced: true, ..Self::TODAY };
+    pub const TODAY: Self = Self { name: "today", new_cluster: Cluster::default, ..Self::SLOTS };
+    pub const CANCELLING: Self = Self { name: "today, cancelling", cancels_replaced: true, ..Self::TODAY };
     pub const ALL: [Self; 6] =
         [Self::OLD, Self::SLOTS, Self::ORDER, Self::RED, Self::TODAY, Self::CANCELLING];
 }
@@ -121,7 +122,7 @@ impl<'a> Replay<'a> {
         Self {
             agenda,
             side,
-            state: ClusterState::default(),
+            state: (side.new_cluster)().state,
             index: 0,
             next_check: 1,
             clock: 0,
@@ -172,14 +173,12 @@ impl<'a> Replay<'a> {
             } else {
                 Capacity { resources, slots: 4 }
             };
-            self.apply(Command::RegisterNode(NodeRegistration { capacity, ..node_facts(node, "0.5.0") }));
+            self.apply(Command::RegisterNode(NodeRegistration { capacity, ..node_facts(node) }));
             self.hosts.insert(NodeId(node), Host::new(cpus));
         }
-        self.apply(RaiseRelease { to: Release::FIFTH });
     }
 
     fn add_repos(&mut self) {
-        self.apply(SwitchEdition { to: self.side.edition, includes_cluster: true, repos: Vec::new() });
         let repos = BTreeSet::from_iter(self.agenda.arrivals.iter().map(|arrival| arrival.repo));
         for repo in repos {
             let mut command = put_named_repo(repo_id(repo), &format!("team/r{repo}"));

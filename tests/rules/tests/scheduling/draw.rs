@@ -22,7 +22,7 @@ pub struct Draw(SmallRng);
 /// A node with a GiB for each CPU.
 pub fn plain_node(id: u64, cpus: u32, slots: u16) -> NodeRegistration {
     let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 1024 };
-    NodeRegistration { capacity: Capacity { resources, slots }, ..node_facts(id, "0.3.0") }
+    NodeRegistration { capacity: Capacity { resources, slots }, ..node_facts(id) }
 }
 
 impl Draw {
@@ -49,7 +49,6 @@ impl Draw {
     pub fn node(&mut self, id: NodeId) -> NodeRegistration {
         NodeRegistration {
             labels: self.labels(2),
-            version: "0.5.0".to_owned(),
             ..plain_node(id.0, self.pick(&[2, 4, 4, 8]), self.pick(&[1, 2, 4, 6]))
         }
     }

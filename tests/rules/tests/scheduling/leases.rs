@@ -62,7 +62,7 @@ fn node_without_a_heartbeat_has_a_lease_and_is_not_live() {
     assert_eq!(table.expire(&cluster.state, at(0)), []);
     assert!(table.live(at(0)).is_empty() && table.heartbeats().is_empty());
     assert_eq!(table.expire(&cluster.state, LEASE), [(NODE, BOOT)]);
-    cluster.register(NodeRegistration { boot: BootId(2), ..node_facts(NODE.0, "0.1.0") });
+    cluster.register(NodeRegistration { boot: BootId(2), ..node_facts(NODE.0) });
     assert_eq!(table.expire(&cluster.state, LEASE), []);
 }
 

@@ -17,10 +17,9 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use domain::Release;
 use domain::limits::MAX_BATCH;
 use seen::{Fact, Seen};
-use world::World;
+use world::{Workload, World};
 
 const DEFAULT_SEEDS: u64 = 100;
 /// In this many histories, even the rarest fact occurs.
@@ -47,7 +46,7 @@ pub fn for_seeds(divisor: u64, mut play: impl FnMut(u64)) -> u64 {
 fn histories_with_faults_keep_every_property() {
     let mut seen = Seen::default();
     let histories = for_seeds(1, |seed| seen.add(&World::play(seed, 1 + seed % 6).seen));
-    for_seeds(8, |seed| seen.add(&World::play_in(Release::FIFTH, seed, 1 + seed % 6).seen));
+    for_seeds(8, |seed| seen.add(&World::play_with(Workload::Events, seed, 1 + seed % 6).seen));
     println!("{histories} histories: {seen:?}");
     if histories >= SEEDS_FOR_ALL_FACTS {
         seen.assert_all_happened();

@@ -14,7 +14,7 @@ const URGENT: u128 = 100;
 
 /// Each node has one slot, and runs the job with its own number. An urgent job waits.
 fn busy(preemptible: &[bool]) -> Cluster {
-    let mut cluster = Cluster::of_second_release();
+    let mut cluster = Cluster::new();
     for (id, &preemptible) in (1..).zip(preemptible) {
         let requirements = Requirements { preemptible, ..Requirements::default() }.stored();
         cluster.register(plain_node(id, 8, 1));

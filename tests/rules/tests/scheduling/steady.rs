@@ -54,7 +54,7 @@ impl Steady {
         mut policy: Policy,
     ) -> Self {
         nodes.iter().for_each(|facts| log.must_apply(Command::RegisterNode(facts.clone())));
-        log.must_apply(RaiseRelease { to: Release::THIRD }.into());
+        log.must_apply(RaiseRelease { to: Release::current() }.into());
         for (id, weight) in (0..).zip(weights) {
             let name = format!("o/r{id}");
             let allowance = Allowance { weight: Some(*weight), ..Allowance::default() };

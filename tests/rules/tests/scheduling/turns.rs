@@ -1,12 +1,10 @@
-//! A nightly matrix competes with endless pull requests and deployments of its repository, in edition 0.5.
+//! A nightly matrix competes with endless pull requests and deployments of its repository.
 
 use std::collections::BTreeSet;
 
-use domain::{Edition, Event, JobId, MAX_DELAY_MILLIS, MoveFinding, NewRun, Outcome, Release, RunId};
+use domain::{Event, JobId, MAX_DELAY_MILLIS, MoveFinding, NewRun, Outcome, Release, RunId};
 use planner::Planner;
-use state_machine::{
-    AttemptReport, Command, NodeRegistration, PrioritizeRun, Progress, RaiseRelease, SwitchEdition,
-};
+use state_machine::{AttemptReport, Command, PrioritizeRun, Progress, RaiseRelease};
 
 use crate::run_order::{checks, delivery, deployment, pull, push, schedule};
 use crate::scheduling::draw::{Draw, plain_node};
@@ -57,15 +55,9 @@ fn nightly_matrix_gets_its_turns_in_time_and_deployments_keep_their_order() {
         let mut draw = Draw::new(seed);
         let mut planner = Planner::default();
         let log = &mut Log::judged();
-        log.must_apply(Command::RegisterNode(NodeRegistration {
-            version: "0.5.0".to_owned(),
-            ..plain_node(NODE.0, 8, SLOTS)
-        }));
-        log.must_apply(RaiseRelease { to: Release::FIFTH }.into());
+        log.must_apply(Command::RegisterNode(plain_node(NODE.0, 8, SLOTS)));
+        log.must_apply(RaiseRelease { to: Release::current() }.into());
         log.must_apply(put_named_repo(REPO, "o/r"));
-        log.must_apply(
-            SwitchEdition { to: Edition::V0_5, includes_cluster: false, repos: vec![REPO] }.into(),
-        );
         send(log, schedule(), checks(NIGHTLY.0, 30));
         let mut current = BTreeSet::new();
         let mut deployed = Vec::new();

@@ -45,12 +45,11 @@ pub enum Kind {
     EndBackoff,
     Review,
     Environment,
-    Upgrade,
     Output,
 }
 
 /// All kinds of moves, with their weights.
-const KINDS: [(Kind, u32); 34] = [
+const KINDS: [(Kind, u32); 33] = [
     (Kind::Submit, 12),
     (Kind::SubmitAgain, 2),
     (Kind::Deliver, 8),
@@ -83,7 +82,6 @@ const KINDS: [(Kind, u32); 34] = [
     (Kind::EndBackoff, 5),
     (Kind::Review, 4),
     (Kind::Environment, 6),
-    (Kind::Upgrade, 3),
     (Kind::Output, 20),
 ];
 

@@ -64,15 +64,16 @@ impl World {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [1; 32],
-            edition: None.into(),
+            old_defaults: None.into(),
         });
-        let repo = put_repo(REPO, "https://example.com/o/r", None);
-        for command in [init, repo] {
-            world.apply(command).expect("the world begins well");
-        }
+        world.apply(init).expect("the world begins well");
         for node in 1..=NODES {
             world.register(NodeId(node)).expect("nodes register");
         }
+
+        let raise = state_machine::RaiseRelease { to: domain::Release::current() };
+        assert_eq!(world.apply(raise), Ok(Reply::Done));
+        world.apply(put_repo(REPO, "https://example.com/o/r", None)).expect("the repository registers");
         world
     }
 
@@ -185,7 +186,6 @@ impl World {
             Kind::Approve => self.approve(one),
             Kind::RemoveGuest => self.remove_guest(one),
             Kind::EndBackoff => self.end_backoff(one),
-            Kind::Upgrade => self.upgrade(),
             Kind::Output => self.output(one),
             Kind::Review => self.review(one),
             Kind::Environment => self.change_environment(one),
@@ -219,7 +219,7 @@ impl World {
             boot,
             labels: Labels::from_iter(if node.0 == 1 { vec!["linux", "big"] } else { vec!["linux"] }),
             capacity: Capacity { resources: Resources { cpu_millis: 2000, memory_mib: 2048 }, slots: 3 },
-            ..node_facts(node.0, "0.2.0")
+            ..node_facts(node.0)
         };
         self.apply(Command::RegisterNode(facts))
     }

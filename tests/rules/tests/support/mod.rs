@@ -22,59 +22,53 @@ pub const MAIN: &str = "refs/heads/main";
 /// The time at which [`Cluster::new`] begins.
 pub const START: u64 = 1_000_000;
 
-/// The default is an empty cluster at time 0.
-#[derive(Default)]
 pub struct Cluster {
     pub state: ClusterState,
     pub index: u64,
     pub now: u64,
 }
 
+impl Default for Cluster {
+    /// An empty cluster of the current release, at time 0.
+    fn default() -> Self {
+        // No command can raise the release of a cluster without nodes.
+        let mut state = ClusterState::default();
+        state.release = Release::current();
+        state.migrate_defaults(Fence(0));
+        Self { state, index: 0, now: 0 }
+    }
+}
+
 impl Cluster {
-    /// A cluster with one node and one repository.
+    /// A cluster of the current release, with one node and one repository.
     pub fn new() -> Self {
-        let mut cluster = Self { now: START, ..Self::default() };
-        cluster.register(node_facts(NODE.0, "0.1.0"));
+        let mut cluster = Self::before_agreement();
+        cluster.register(node_facts(NODE.0));
+        cluster.done(state_machine::RaiseRelease { to: Release::current() });
         cluster.reply(put_repo(REPO, "https://example.com/o/r", None));
         cluster
     }
 
-    /// The same, after all nodes have agreed on the second release.
-    pub fn of_second_release() -> Self {
-        let mut cluster = Self::new();
-        cluster.state.release = Release::SECOND;
-        cluster
-    }
-
-    pub fn of_third_release() -> Self {
-        let mut cluster = Self::new();
-        cluster.state.release = Release::THIRD;
-        cluster
-    }
-
-    /// A cluster that was created with the fourth release, and so has its edition.
-    pub fn of_fourth_release() -> Self {
-        let mut cluster = Self { now: START, ..Self::default() };
-        cluster.upgrade_to_fourth_release();
-        cluster.reply(put_repo(REPO, "https://example.com/o/r", None));
-        let switch = state_machine::SwitchEdition {
-            to: domain::Edition::V0_4,
-            includes_cluster: false,
-            repos: vec![REPO],
-        };
-        cluster.done(switch);
-        cluster
-    }
-
-    pub fn upgrade_to_fourth_release(&mut self) {
-        self.register(node_facts(NODE.0, "0.4.0"));
-        self.done(state_machine::RaiseRelease { to: Release::FOURTH });
+    /// An empty cluster that has agreed on no release yet.
+    pub fn before_agreement() -> Self {
+        Self { state: ClusterState::default(), index: 0, now: START }
     }
 
     /// Sets the time.
     pub fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;
         self
+    }
+
+    pub fn set_time(&mut self, to: u64) {
+        self.at(to).done(state_machine::SetTime { to: Timestamp(to) });
+    }
+
+    /// Lets time pass as an idle leader does. One large step would count as a jump of the clock.
+    pub fn idle_until(&mut self, end: u64) {
+        while self.now < end {
+            self.set_time(end.min(self.now + 6 * 3_600_000));
+        }
     }
 
     pub fn apply(&mut self, command: impl Into<Command>) -> Reply {
@@ -214,8 +208,8 @@ impl Cluster {
     }
 }
 
-/// A node in its first life, with this version of Troupe and room for many jobs.
-pub fn node_facts(node: u64, version: &str) -> NodeRegistration {
+/// A node in its first life, with the current release and room for many jobs.
+pub fn node_facts(node: u64) -> NodeRegistration {
     NodeRegistration {
         node: NodeId(node),
         name: format!("n{node}").parse().expect("a good name"),
@@ -224,21 +218,16 @@ pub fn node_facts(node: u64, version: &str) -> NodeRegistration {
         http_addr: "h:2".to_owned(),
         labels: Labels::from_iter(["linux"]),
         capacity: Capacity { resources: Resources { cpu_millis: 9000, memory_mib: 9000 }, slots: 99 },
-        version: version.to_owned(),
+        version: Release::current().to_string(),
     }
 }
 
+/// Registers `o/r` with the options of a new repository.
 pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
-    Command::from(state_machine::PutRepo {
-        approve_forks: true,
-        expected_version: over,
-        ..state_machine::PutRepo::new(
-            id,
-            "o/r".parse().expect("a good name"),
-            clone_url.to_owned(),
-            Sealed(Arc::from(&b"a sealed secret"[..])),
-        )
-    })
+    let name = "o/r".parse().expect("a good name");
+    let secret = Sealed(Arc::from(&b"a sealed secret"[..]));
+    let repo = Cluster::default().state.new_repo(name, clone_url.to_owned(), secret);
+    state_machine::PutRepo { expected_version: over, ..state_machine::PutRepo::from_record(id, repo) }.into()
 }
 
 pub fn put_named_repo(id: RepoId, wanted: &str) -> Command {

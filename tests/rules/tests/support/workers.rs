@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::{
-    BootId, Capacity, Labels, NewJob, NodeId, NodeName, NodeProperties, PoolSettings, Release, Requirements,
+    BootId, Capacity, Labels, NewJob, NodeId, NodeName, NodeProperties, PoolSettings, Requirements,
     Resources, Retry, Timestamp, TokenId, WorkerGrant,
 };
 use state_machine::{
@@ -63,7 +63,7 @@ pub fn join(node: u64, token: u64) -> Join {
 }
 
 pub fn registration(node: u64, offer: &PoolSettings) -> NodeRegistration {
-    NodeRegistration { labels: offer.labels.clone(), capacity: offer.capacity, ..node_facts(node, "0.3.0") }
+    NodeRegistration { labels: offer.labels.clone(), capacity: offer.capacity, ..node_facts(node) }
 }
 
 pub fn announcement(node: u64, offer: &PoolSettings) -> AnnounceTraits {
@@ -74,7 +74,7 @@ pub fn announcement(node: u64, offer: &PoolSettings) -> AnnounceTraits {
 
 impl Cluster {
     pub fn with_pools(pools: impl IntoIterator<Item = PoolSettings>) -> Self {
-        let mut cluster = Self::of_third_release();
+        let mut cluster = Self::new();
         pools.into_iter().for_each(|pool| cluster.done(PutPool(pool.into())));
         cluster
     }
@@ -103,13 +103,12 @@ impl Cluster {
 pub const PEER: NodeId = NodeId(2);
 pub const WORKER: NodeId = NodeId(3);
 
-/// Returns a cluster of release 0.4 with a second peer, and a worker in the pool `spot`.
+/// Returns a cluster with a second peer, and a worker in the pool `spot`.
 pub fn with_peer_and_worker() -> Cluster {
-    let mut cluster = Cluster::of_third_release();
-    cluster.register(node_facts(PEER.0, "0.4.0"));
+    let mut cluster = Cluster::new();
+    cluster.register(node_facts(PEER.0));
     cluster.done(worker_token(3, "spot", false));
     cluster.done(join(WORKER.0, 3));
-    cluster.register(node_facts(WORKER.0, "0.4.0"));
-    cluster.state.release = Release::FOURTH;
+    cluster.register(node_facts(WORKER.0));
     cluster
 }

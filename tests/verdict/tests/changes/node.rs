@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    AttemptId, BootId, Capacity, ClusterId, Edition, Fence, ForgeAccess, JobState, Labels, Outcome, Release,
-    Repo, Resources, Sealed, StatusApi, TokenId,
+    AttemptId, BootId, Capacity, ClusterId, Fence, ForgeAccess, JobState, Labels, Outcome, Release,
+    Resources, Sealed, StatusApi, TokenId,
 };
 use expansion::delivery::{WorkflowSources, expand};
 use forge::Forge;
@@ -48,8 +48,13 @@ impl Node {
             _mirrors: dir,
         };
 
-        let edition = Some(Edition::V0_5).into();
-        node.must(InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [1; 32], edition });
+        let old_defaults = None.into();
+        node.must(InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [1; 32],
+            old_defaults,
+        });
         node.must(NodeRegistration {
             node: NODES[0],
             name: "n1".parse().unwrap(),
@@ -58,17 +63,16 @@ impl Node {
             http_addr: "h:2".to_owned(),
             labels: Labels::from_iter(["linux"]),
             capacity: Capacity { resources: Resources { cpu_millis: 99_000, memory_mib: 99_000 }, slots: 9 },
-            version: format!("{}.0", Release::SIXTH),
+            version: format!("{}.0", Release::current()),
         });
-        node.must(RaiseRelease { to: Release::SIXTH });
+        node.must(RaiseRelease { to: Release::current() });
         node.add_repo(clone_url);
         node
     }
 
     fn add_repo(&self, clone_url: String) {
         let sealed = Sealed(Arc::from([1]));
-        let mut repo = Repo::new("team/demo".parse().unwrap(), clone_url, sealed.clone());
-        cluster_state::options::write_defaults(&mut repo, self.cluster.state().edition());
+        let repo = self.cluster.state().new_repo("team/demo".parse().unwrap(), clone_url, sealed.clone());
 
         let status = StatusApi { forge: "github".to_owned(), api_url: String::new(), token: sealed.clone() };
         self.must(PutRepo {

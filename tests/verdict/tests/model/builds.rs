@@ -22,8 +22,8 @@ pub struct Builds {
     pub abandoned: BTreeSet<CommitId>,
     /// Commits with a delivery that was waiting when the shadow began.
     pub overshadowed: BTreeSet<CommitId>,
-    /// The moves that have got real runs, and whether the cluster had the one status by then.
-    pub tested: BTreeMap<(CommitId, String), bool>,
+    /// The moves that have got real runs.
+    pub tested: BTreeSet<(CommitId, String)>,
     /// The moves that have reopened a pull request, and whose webhook has arrived. It looks like a further reopening if a
     /// list has found the move first, and the pull request has seemed closed since.
     pub reopenings: BTreeSet<usize>,
@@ -87,7 +87,7 @@ impl Model {
         };
         if self.repository.has_same_source(after, commit) {
             self.seen.insert(GoodCase::FilterSkips);
-            let is_recorded = !self.settings.is_in_shadow && !self.settings.is_old;
+            let is_recorded = !self.settings.is_in_shadow;
             self.builds.skipped.extend(is_recorded.then_some(Skip { work, commit, after }));
         } else {
             self.report(Fault::ChangeEscapedFilter, format!("{} from {after:?} to {commit:?}", work.git_ref));

@@ -63,7 +63,7 @@ impl Model {
         if needs_success && self.runs[&run].is_rejected {
             self.report(Fault::RejectionPassed, self.describe(run));
         }
-        if may_run_twice && self.runs[&run].knows_effects {
+        if may_run_twice && !self.runs[&run].is_rebuild {
             self.report(Fault::EffectsRepeated, self.describe(run));
         }
     }

@@ -238,8 +238,6 @@ pub struct RunModel {
     /// Whether its deployment was seen waiting for a reviewer.
     pub has_reached_gate: bool,
     pub is_rejected: bool,
-    /// False if release 0.4 has expanded its workflow.
-    pub knows_effects: bool,
     pub messages: usize,
     pub stage: Stage,
 }
@@ -260,7 +258,6 @@ impl RunModel {
             owes_red: is_broken,
             has_reached_gate: false,
             is_rejected: false,
-            knows_effects: false,
             messages: 0,
             stage: Stage::Open,
         }
@@ -274,8 +271,6 @@ impl RunModel {
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own")]
 pub struct Settings {
-    /// The cluster still has release 0.4.
-    pub is_old: bool,
     /// The repository is enabled through a connection, whose lists also have pull requests.
     pub is_linked: bool,
     pub is_off: bool,

@@ -56,12 +56,11 @@ impl RunModel {
 
 impl Model {
     pub fn set_result(&mut self, id: RunId, job: &str, result: JobResult) {
-        let is_red_at_once = !self.settings.is_old;
         let run = self.run_mut(id);
         run.results.insert(job.to_owned(), result);
         if result == JobResult::Failed {
             run.is_spoiled = true;
-            run.owes_red |= is_red_at_once;
+            run.owes_red = true;
         }
     }
 
@@ -133,12 +132,8 @@ impl Model {
                 other => self.report(Fault::LateRed, format!("{} shows {other:?}", self.describe(id))),
             }
         }
-        // Release 0.4 has not recorded which other events a commit needs.
-        let is_from_old_release =
-            self.required_moves(commit).any(|key| self.builds.tested.get(&key) == Some(&false));
         if is_green(ONE_STATUS)
-            && !is_from_old_release
-            && self.required_moves(commit).any(|key| key.1 != MAIN && !self.builds.tested.contains_key(&key))
+            && self.required_moves(commit).any(|key| key.1 != MAIN && !self.builds.tested.contains(&key))
         {
             self.report(Fault::GreenWithoutEvent, format!("{commit:?}"));
         }
@@ -203,7 +198,7 @@ impl Model {
         });
         let is_tested = commit != CommitId::ROOT
             && !self.builds.overshadowed.contains(&commit)
-            && self.required_moves(commit).all(|key| self.builds.tested.get(&key) == Some(&true));
+            && self.required_moves(commit).all(|key| self.builds.tested.contains(&key));
         for (name, colour) in shown {
             let has_name = |work: &Work| {
                 let mut jobs = work.workflow.jobs().iter().copied().map(Some).chain([None]);

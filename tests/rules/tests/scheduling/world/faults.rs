@@ -1,12 +1,12 @@
 //! What users, operators and broken machines do to the cluster.
 
 use domain::{
-    CacheEntry, Capability, Edition, ListChange, ListTarget, ListedJobs, MoveFinding, NewJob, NewRun, NodeId,
-    RepoId, RunId, StoredMode, Urgency,
+    CacheEntry, ListChange, ListTarget, ListedJobs, MoveFinding, NewJob, NewRun, NodeId, RepoId, RunId,
+    StoredMode, Urgency,
 };
-use state_machine::{AnnounceContents, ChangeNetworkList, Command, PrioritizeRun, PutPolicy, SwitchEdition};
+use state_machine::{AnnounceContents, ChangeNetworkList, Command, PrioritizeRun, PutPolicy};
 
-use super::{LEASE, World};
+use super::{LEASE, Workload, World};
 use crate::run_order::{delivery, pull, push, schedule};
 use crate::scheduling::draw::REPOS;
 use crate::scheduling::seen::Fact;
@@ -29,26 +29,24 @@ impl World {
             self.log.apply(submit(run(self.log.index.into(), vec![job])));
             return;
         }
-        if self.log.state.release.has(Capability::RunOrder) {
+        if self.workload == Workload::Events {
             return self.send_event();
         }
         let repo = self.draw.pick(&self.repos);
         let count = (self.draw.within(1..=5) * self.scale) as usize;
-        let most = domain::limits::jobs_per_run(domain::Release::THIRD);
+        let most = domain::limits::jobs_per_run(self.log.state.release);
         for first in (0..count).step_by(most) {
             let jobs = (0..most.min(count - first) as u16).map(|index| self.new_job(index)).collect();
             self.log.push(repo, jobs);
         }
     }
 
-    /// Adds a run with a delay. Now and then it takes turns, is moved forward, or meets the order of edition 0.4.
+    /// Adds a run with a delay. Now and then it takes turns, or is moved forward.
     fn send_event(&mut self) {
         if self.log.state.nodes.iter().all(|(_, node)| node.lost) {
             return;
         }
         let repo = self.draw.pick(&self.repos);
-        let to = if self.draw.one_in(5) { Edition::V0_4 } else { Edition::V0_5 };
-        self.log.must_apply(SwitchEdition { to, includes_cluster: false, repos: vec![repo] }.into());
         let id = u128::from(self.log.index);
         let commit = format!("c{id}");
         let event = match self.draw.within(0..=4) {
@@ -110,12 +108,10 @@ impl World {
 
     /// Closes the nodes without a guard to the jobs of one repository, or opens them again.
     fn switch_allow_list(&mut self) {
-        if self.log.state.release.has(Capability::NetworkRules) {
-            let target = ListTarget::new(self.draw.pick(&REPOS), ListedJobs::All);
-            let mode = Some(self.draw.pick(&[StoredMode::Block, StoredMode::Warn]));
-            let change = ListChange::AddHosts { hosts: [].into(), mode };
-            self.log.must_apply(ChangeNetworkList { target, change }.into());
-        }
+        let target = ListTarget::new(self.draw.pick(&REPOS), ListedJobs::All);
+        let mode = Some(self.draw.pick(&[StoredMode::Block, StoredMode::Warn]));
+        let change = ListChange::AddHosts { hosts: [].into(), mode };
+        self.log.must_apply(ChangeNetworkList { target, change }.into());
     }
 
     /// The jobs of the removed repository stay, and a new one takes its name.

@@ -51,7 +51,17 @@ enum Event {
     Exit(NodeId, AttemptId),
 }
 
+/// How the jobs of repositories arrive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// In pushes that grow with the cluster.
+    Batches,
+    /// In schedules, pull requests and pushes, which overtake and replace each other.
+    Events,
+}
+
 pub struct World {
+    workload: Workload,
     draw: Draw,
     log: Log,
     now: u64,
@@ -73,12 +83,12 @@ pub struct World {
 
 impl World {
     pub fn play(seed: u64, nodes: u64) -> Log {
-        Self::play_in(Release::THIRD, seed, nodes)
+        Self::play_with(Workload::Batches, seed, nodes)
     }
 
     /// Plays a history until every job has ended.
-    pub fn play_in(release: Release, seed: u64, nodes: u64) -> Log {
-        let mut world = Self::new(release, seed, nodes);
+    pub fn play_with(workload: Workload, seed: u64, nodes: u64) -> Log {
+        let mut world = Self::new(workload, seed, nodes);
         while !world.has_ended() {
             let ((at, _), event) = world.events.pop_first().expect("ticks never end");
             assert!(at < 2 * HOUR, "jobs do not end after healing: {:?}", world.log.state.job_counts());
@@ -95,10 +105,11 @@ impl World {
         world.log
     }
 
-    fn new(release: Release, seed: u64, nodes: u64) -> Self {
+    fn new(workload: Workload, seed: u64, nodes: u64) -> Self {
         let mut draw = Draw::new(seed);
         let mut world = Self {
             examples: (0..draw.within(3..=10)).map(|_| draw.job()).collect(),
+            workload,
             draw,
             log: Log::judged(),
             now: 0,
@@ -114,7 +125,7 @@ impl World {
         (0..nodes).for_each(|_| world.add_runner());
         let first = world.runners.values().next().expect("there are nodes").facts.clone();
         world.log.must_apply(Command::RegisterNode(first));
-        world.log.must_apply(RaiseRelease { to: release }.into());
+        world.log.must_apply(RaiseRelease { to: Release::current() }.into());
         for (id, name) in world.repos.into_iter().zip(REPOS) {
             world.log.must_apply(put_named_repo(id, name));
         }

@@ -18,8 +18,7 @@ impl World {
             self.add_host(None, &PoolSettings { labels: Labels::from_iter([OWN]), ..pool("default", 1) });
         }
         self.step();
-        let to = self.draw.pick(&[Release::THIRD, Release::FOURTH, Release::FOURTH]);
-        assert!(self.log.apply(RaiseRelease { to }));
+        assert!(self.log.apply(RaiseRelease { to: Release::current() }));
         assert!(self.log.apply(worker_token(REUSABLE_TOKEN, OWN, true)));
         // Otherwise too few histories have a worker of this kind that vanishes.
         (0..2).for_each(|_| self.add_host(Some(REUSABLE_TOKEN), &pool(OWN, 1)));
@@ -50,14 +49,12 @@ impl World {
             }
             19 => self.log.reload(),
             20..22 => _ = self.depose("between rounds"),
-            22..42 => self.disturb_host(),
-            42 => self.upgrade(),
+            22..43 => self.disturb_host(),
             43 => {
                 let pool = self.draw.pick(&POOLS);
                 self.provider.change_architecture(pool);
             }
-            // Release 0.3 cannot tell a copy from the first process.
-            44..52 if self.log.state.release >= Release::FOURTH => self.start_copy(),
+            44..52 => self.start_copy(),
             52 => self.take_peers_away(),
             53 => self.set_clocks_wrong(),
             54..57 => self.fill_disks(),

@@ -57,7 +57,7 @@ impl Held {
 
 impl Host {
     pub fn new(number: u64, name: NodeName, token: Option<u64>, offer: &PoolSettings) -> Self {
-        let facts = NodeRegistration { name, version: "0.4.0".to_owned(), ..registration(number, offer) };
+        let facts = NodeRegistration { name, ..registration(number, offer) };
         let announcement = announcement(number, offer);
         Self {
             facts,

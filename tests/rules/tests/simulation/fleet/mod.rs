@@ -12,13 +12,13 @@ mod waste;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{AttemptId, BootId, Job, NodeId, NodeName, Pool, Release, Timestamp, WorkerKind};
+use domain::{AttemptId, BootId, Job, NodeId, NodeName, Pool, Timestamp, WorkerKind};
 use health::Stalls;
 use host::Host;
 use leader::{Answer, Leader};
 use log::{FACTS, Log};
 use provider::Provider;
-use state_machine::{CancelRun, Command, RaiseRelease};
+use state_machine::{CancelRun, Command};
 use time::ClockError;
 
 use crate::scheduling::draw::Draw;
@@ -96,14 +96,7 @@ impl World {
             world.disturb();
             world.step();
         }
-        world.upgrade();
         world
-    }
-
-    fn upgrade(&mut self) {
-        if self.log.state.release < Release::FOURTH {
-            assert!(self.log.apply(RaiseRelease { to: Release::FOURTH }));
-        }
     }
 
     fn play(seed: u64) -> Log {

@@ -1,19 +1,13 @@
 //! Logs, artifacts and caches, with so few blobs and names that they collide.
 
-use domain::{Artifact, Blob, CacheEntry, CopyLocation, Pack, Release, SealedLog};
-use state_machine::{
-    AddCopies, DeleteArtifact, DropCopies, FinishAttempt, FreeSlot, PutArtifact, RaiseRelease, SealLogs,
-};
+use domain::{Artifact, Blob, CacheEntry, CopyLocation, Pack, SealedLog};
+use state_machine::{AddCopies, DeleteArtifact, DropCopies, FinishAttempt, FreeSlot, PutArtifact, SealLogs};
 
 use super::{
     AttemptReport, Command, Move, NODES, NodeId, Outcome, Progress, REPO, Reply, Timestamp, World, pick,
 };
 
 impl World {
-    pub(super) fn upgrade(&mut self) -> Result<(), String> {
-        self.apply(RaiseRelease { to: Release::SECOND }).map(drop)
-    }
-
     pub(super) fn output(&mut self, one: Move) -> Result<(), String> {
         let running: Vec<_> = self.running.iter().map(|(id, at)| (*id, *at)).collect();
         let Some((attempt, (node, fence))) = pick(&running, one.a).copied() else { return Ok(()) };
@@ -66,9 +60,8 @@ impl World {
                 FinishAttempt { report, log, copies, warning: "late".to_owned() }.into()
             }
         };
-        if state_machine::check_release(&self.state, &command).is_ok() && self.apply(command)? == Reply::Done
-        {
-            self.seen.output += u64::from(self.state.replicates_blobs());
+        if self.apply(command)? == Reply::Done {
+            self.seen.output += 1;
         }
         Ok(())
     }

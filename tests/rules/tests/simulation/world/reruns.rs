@@ -1,7 +1,7 @@
 //! Runs finished runs again, as a whole or in part.
 
 use cluster_state::RerunScope;
-use domain::{JobForm, Release, RunId};
+use domain::{JobForm, RunId};
 use state_machine::RerunJobs;
 
 use super::{Move, Reply, World};
@@ -26,9 +26,6 @@ impl World {
 
     /// The command must do what the query has announced.
     fn rerun_part(&mut self, of: RunId, bits: u64) -> Result<(), String> {
-        if self.state.release < Release::SECOND {
-            return Ok(());
-        }
         let index = (bits / 2 % (1 + self.state.jobs_of(of).count() as u64)) as u16;
         let scope = if bits.is_multiple_of(2) { RerunScope::Failed } else { RerunScope::Job(index) };
         let id = RunId(self.mint());
@@ -41,11 +38,16 @@ impl World {
         };
         let jobs =
             |run| self.state.jobs_of(run).filter(|(_, job)| !matches!(job.form, JobForm::Group { .. }));
-        let kept = jobs(of).filter(|(id, _)| !again.contains(id)).map(|(_, job)| (&job.key, job.state));
+        // A partial rerun goes on from the newest run of its family.
+        let newest = again.first().map_or(of, |job| job.run);
+        let kept = jobs(newest).filter(|(id, _)| !again.contains(id));
+        let kept: Vec<_> = kept.map(|(_, job)| (&job.key, job.state)).collect();
         let reused = jobs(id).filter(|(id, _)| self.state.reused.contains(id));
         let reused: Vec<_> = reused.map(|(_, job)| (&job.key, job.state)).collect();
-        if kept.ne(reused.iter().copied()) {
-            return Err(format!("{again:?} were to run again, and {reused:?} were reused"));
+        if kept != reused {
+            return Err(format!(
+                "{again:?} were to run again and {kept:?} to stay, but {reused:?} were reused"
+            ));
         }
         self.seen.reused += reused.len() as u64;
         Ok(())

@@ -1,27 +1,28 @@
 //! Workers of release 0.4 in a cluster that has agreed on 0.5.
 
-use domain::{Edition, JobState, NodeId, Release, Shadow};
-use planner::Planner;
-use state_machine::{NodeRegistration, PutPool, RaiseRelease, SetShadow, SwitchEdition};
+use domain::replay::Preset;
+use domain::{JobState, NodeId, Release, Shadow};
+use state_machine::{NodeRegistration, PutPool, RaiseRelease, SetShadow, SwitchPreset};
 
+use super::node_of;
 use crate::support::workers::{announcement, job_for, join, pool, registration, worker_token};
-use crate::support::{Cluster, NODE, REPO, job, node_facts, push_to_main, run};
+use crate::support::{Cluster, NODE, REPO, job, push_to_main, run};
 
-fn worker(number: u64, version: &str) -> NodeRegistration {
-    NodeRegistration { version: version.to_owned(), ..registration(number, &pool("a", 1)) }
+pub fn worker(number: u64, release: Release) -> NodeRegistration {
+    NodeRegistration { version: release.to_string(), ..registration(number, &pool("a", 1)) }
 }
 
-fn boot(cluster: &mut Cluster, number: u64, version: &str) {
+pub fn boot(cluster: &mut Cluster, number: u64, release: Release) {
     cluster.add_machines("a", &[number]);
     cluster.done(join(number, number));
-    cluster.register(worker(number, version));
+    cluster.register(worker(number, release));
     cluster.done(announcement(number, &pool("a", 1)));
 }
 
 fn with_upgraded_peer() -> Cluster {
-    let mut cluster = Cluster::of_fourth_release();
+    let mut cluster = Cluster::founded_with(Release::FOURTH);
     cluster.done(PutPool(pool("a", 1).into()));
-    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.register(node_of(NODE.0, Release::FIFTH));
     cluster
 }
 
@@ -29,31 +30,31 @@ fn with_upgraded_peer() -> Cluster {
 fn with_older_worker() -> Cluster {
     let mut cluster = with_upgraded_peer();
     cluster.done(RaiseRelease { to: Release::FIFTH });
-    boot(&mut cluster, 2, "0.4.0");
+    boot(&mut cluster, 2, Release::FOURTH);
     cluster
 }
 
-fn switch(to: Edition) -> SwitchEdition {
-    SwitchEdition { to, includes_cluster: false, repos: vec![REPO] }
+fn switch(to: Preset) -> SwitchPreset {
+    SwitchPreset { to, includes_cluster: false, repos: vec![REPO] }
 }
 
 #[test]
 fn only_a_permanent_worker_delays_the_agreement() {
     let mut cluster = with_upgraded_peer();
-    boot(&mut cluster, 2, "0.4.0");
+    boot(&mut cluster, 2, Release::FOURTH);
     assert_eq!(cluster.state.next_release(), Some(Release::FIFTH));
     assert!(cluster.state.nodes_that_delay_upgrade().is_empty());
     cluster.done(worker_token(9, "own", false));
     cluster.done(join(3, 9));
-    cluster.register(node_facts(3, "0.4.0"));
+    cluster.register(node_of(3, Release::FOURTH));
     assert_eq!(cluster.state.next_release(), None);
-    assert_eq!(cluster.state.nodes_that_delay_upgrade(), [node_facts(3, "0.4.0").name.as_str()]);
+    assert_eq!(cluster.state.nodes_that_delay_upgrade(), [node_of(3, Release::FOURTH).name.as_str()]);
 }
 
 #[test]
 fn older_peer_and_worker_of_the_third_release_are_refused() {
     let mut cluster = with_older_worker();
-    for node in [node_facts(NODE.0, "0.4.0"), worker(2, "0.3.0")] {
+    for node in [node_of(NODE.0, Release::FOURTH), worker(2, Release::THIRD)] {
         assert!(cluster.refused(node).contains("agreed on release 0.5"));
     }
 }
@@ -62,30 +63,18 @@ fn older_peer_and_worker_of_the_third_release_are_refused() {
 fn queued_job_follows_the_edition_of_its_repository() {
     let mut cluster = with_older_worker();
     cluster.push(vec![run(1, vec![job_for("cloud")])]);
-    cluster.done(switch(Edition::V0_5));
+    cluster.done(switch(Preset::V0_5));
     cluster.place_all();
     assert_eq!(cluster.states(1), [JobState::Queued]);
     let why = cluster.why(job(1, 0)).expect("it waits").to_string();
     assert!(why.contains("a release before 0.5"), "{why}");
 
-    cluster.done(switch(Edition::V0_4));
+    cluster.done(switch(Preset::V0_4));
     cluster.place_all();
     assert_eq!(cluster.state.held_jobs(NodeId(2)).count(), 1);
     // The worker can restart with its job, also after another switch.
-    cluster.done(switch(Edition::V0_5));
-    cluster.register(worker(2, "0.4.0"));
-}
-
-#[test]
-fn planner_that_knows_a_queued_job_follows_its_edition() {
-    let mut cluster = with_older_worker();
-    cluster.push(vec![run(1, vec![job_for("cloud")])]);
-    let mut planner = Planner::default();
-    for (edition, placements) in [(Edition::V0_4, 1), (Edition::V0_5, 0), (Edition::V0_4, 1)] {
-        cluster.done(switch(edition));
-        let plan = planner.plan(&cluster.state, &[NodeId(2)].into(), cluster.state.now);
-        assert_eq!(plan.placements.len(), placements, "{edition}");
-    }
+    cluster.done(switch(Preset::V0_5));
+    cluster.register(worker(2, Release::FOURTH));
 }
 
 #[test]
@@ -94,11 +83,11 @@ fn shadow_run_waits_for_a_newer_worker_even_if_it_was_queued_before_the_agreemen
     cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: false }) });
     cluster.push(vec![run(1, vec![job_for("cloud")])]);
     cluster.done(RaiseRelease { to: Release::FIFTH });
-    boot(&mut cluster, 2, "0.4.0");
+    boot(&mut cluster, 2, Release::FOURTH);
     cluster.push(vec![run(2, vec![job_for("cloud")])]);
     cluster.place_all();
     assert_eq!([cluster.states(1), cluster.states(2)], [[JobState::Queued]; 2]);
-    cluster.register(worker(2, "0.5.0"));
+    cluster.register(worker(2, Release::FIFTH));
     cluster.place_all();
     assert_eq!(cluster.states(1), [JobState::Placed]);
 }
@@ -115,8 +104,8 @@ fn commit_with_sha256_waits_for_a_newer_worker() {
     cluster.done(command);
     cluster.place_all();
     assert_eq!(cluster.states(1), [JobState::Queued]);
-    cluster.register(worker(2, "0.5.0"));
+    cluster.register(worker(2, Release::FIFTH));
     cluster.place_all();
     assert_eq!(cluster.state.held_jobs(NodeId(2)).count(), 1);
-    assert!(cluster.refused(worker(2, "0.4.0")).contains("agreed on release 0.5"));
+    assert!(cluster.refused(worker(2, Release::FOURTH)).contains("agreed on release 0.5"));
 }
