@@ -86,6 +86,20 @@ async fn omitted_option_keeps_a_later_choice_and_is_pruned_to_its_old_default() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn file_without_the_key_does_not_prune_a_kept_option_unasked() {
+    let node = Alone::start().await;
+    let kept = json!({ "clone_url": "https://example.com/demo.git", "webhook_secret": "hush-hook", "rootless_docker": "off" });
+    put_all(&node, [("repos/demo", kept)]).await;
+
+    let refused = settings(&node, "apply - --prune", "[repos.demo]").await;
+
+    assert_ne!(refused.code, 0);
+    assert_has(&refused.stderr, &["gives its jobs a Docker engine", "--lift-protections"]);
+    assert_eq!(shown(&node, "demo", "rootless_docker").await, json!(["off"]));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_repository_has_its_own_edition_or_else_that_of_the_cluster() {
     let node = Alone::start().await;
     let url = "https://example.com/demo.git";

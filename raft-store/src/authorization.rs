@@ -126,19 +126,10 @@ impl CommandOrigin {
                     continue;
                 }
 
-                let sender = match state_machine::authorise(state, &requester, &command) {
-                    Ok(Some(token)) if state.forwards_tokens() => Ok(Some(Sender { token, address })),
-                    // Either no token is needed, or the members may still go back to a release that cannot
-                    // decode an entry with a token id.
-                    Ok(_) => Ok(None),
-                    // While the cluster is at release 0.1, nodes of 0.4 and 0.5 forward no tokens.
-                    Err(Denial::NoToken(_) | Denial::NoJoinToken)
-                        if member.is_some() && !state.forwards_tokens() =>
-                    {
-                        Ok(None)
-                    }
-                    Err(denial) => Err(denial),
-                };
+                // At release 0.1, the members may still go back to a build that cannot decode an entry with a token.
+                let recorded = |token: Option<TokenId>| token.filter(|_| state.records_tokens());
+                let sender = state_machine::authorise(state, &requester, &command)
+                    .map(|token| recorded(token).map(|token| Sender { token, address }));
                 checked.push((command, sender));
             }
         }

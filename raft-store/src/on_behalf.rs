@@ -29,12 +29,18 @@ impl AuthorizedStore<'_> {
         self.store.propose_as(Some(self.bearer.clone()), command).await
     }
 
-    /// Like [`Store::remove_member`], but the token must have the admin right.
+    /// Removes a member permanently. The removal is committed when this function returns. Soon after, the
+    /// node stops voting and leaves Raft's membership. The token must have the admin right.
+    ///
+    /// # Errors
+    /// Fails with [`MembersError::Refused`] if the remaining voters would lack a quorum. The message says
+    /// what to do first.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
         self.request_change(MembersRequest::Remove(node)).await.map(drop)
     }
 
-    /// Like [`Store::transfer_leader`], but the token must have the admin right.
+    /// Transfers leadership to `to`, or by default to the voter with the most complete log. Returns the new
+    /// leader. The token must have the admin right.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         match self.request_change(MembersRequest::TransferLeader(to)).await? {
             MembersReply::Leader(leader) => Ok(leader),

@@ -244,7 +244,7 @@ pub(crate) async fn write(
 
 /// Whether this node leads and has applied everything that earlier leaders committed. Only then may it refuse
 /// a command because of its state.
-fn is_up_to_date_leader(raft: &RaftHandle) -> bool {
+pub(crate) fn is_up_to_date_leader(raft: &RaftHandle) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let applied_term = now.last_applied.as_ref().map(|last| last.leader_id.term);

@@ -22,7 +22,7 @@ list_skips() {
     skip_unless engine_has_fuse "a Docker engine with /dev/fuse" \
         node/tests/docker_doctor.rs::job_runs_with_its_service_and_its_engine_and_leaves_no_files \
         node/tests/docker_rootless/builders.rs::next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine \
-        node/tests/docker_rootless/builders.rs::builder_starts_empty_for_a_tag_and_in_an_earlier_edition \
+        node/tests/docker_rootless/builders.rs::builder_starts_empty_for_a_tag \
         node/tests/docker_rootless/builders.rs::real_buildkit_keeps_layers_and_cache_mounts \
         node/tests/docker_reference.rs::jobs_differ_from_plain_docker_only_as_listed \
         node/tests/docker_rootless.rs::networks_of_a_job_and_its_engine_take_the_mtu_of_the_route \

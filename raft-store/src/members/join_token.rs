@@ -1,6 +1,6 @@
 //! The text form of a join token: the secret, the CA's fingerprint, and the addresses of members to contact.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::str::FromStr;
 
 use sha2::{Digest, Sha256};
@@ -42,7 +42,7 @@ impl JoinTicket {
     #[must_use]
     pub fn new(secret: [u8; 32], fingerprint: [u8; 32], addrs: impl IntoIterator<Item = String>) -> Self {
         Self {
-            secret: hex(&secret),
+            secret: hex::encode(secret),
             fingerprint,
             addrs: addrs.into_iter().take(MAX_ADDRS).collect(),
             is_for_workers: false,
@@ -70,26 +70,9 @@ pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 /// Decodes exactly 64 hexadecimal digits in lower case.
 fn unhex(text: &str) -> Option<[u8; 32]> {
-    let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    if text.len() != 64 || !text.bytes().all(is_digit) {
-        return None;
-    }
-
-    let mut bytes = [0; 32];
-    for (byte, at) in bytes.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
-    }
-    Some(bytes)
+    hex::FromHex::from_hex(text).ok().filter(|_| !text.contains(char::is_uppercase))
 }
 
 fn is_host_and_port(addr: &str) -> bool {
@@ -100,7 +83,7 @@ fn is_host_and_port(addr: &str) -> bool {
 impl fmt::Display for JoinTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let prefix = if self.is_for_workers { WORKER_PREFIX } else { PREFIX };
-        write!(f, "{prefix}.{}.{}.{}", self.secret, hex(&self.fingerprint), self.addrs.join(","))
+        write!(f, "{prefix}.{}.{}.{}", self.secret, hex::encode(self.fingerprint), self.addrs.join(","))
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::tasks::{PROOF_INTERVAL, SLOWEST_PROOF, Task};
-use domain::{Capability, NodeId};
+use domain::NodeId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -155,10 +155,6 @@ impl Members {
         targets.map(|(id, address)| (*id, address.clone())).collect()
     }
 
-    fn has_echoes(&self) -> bool {
-        self.view.current().state.release.has(Capability::Proofs)
-    }
-
     /// Returns `id`.
     async fn test_link(&self, id: u64, address: NodeAddress) -> u64 {
         let mut connection = Connection::new(self.connector.clone(), id, address);
@@ -186,9 +182,6 @@ impl Members {
             link.round_trips.truncate(SAMPLES);
         });
 
-        if !self.has_echoes() {
-            return Ok(());
-        }
         match connection.call(&Request::Echo(".".repeat(ECHO_BYTES)), limit).await {
             Ok(Response::Echo(_)) => Ok(()),
             Ok(other) => Err(unexpected(other)),
@@ -230,7 +223,6 @@ impl Members {
     /// Returns when the links with a majority of the voters last passed their tests in both directions.
     fn last_contact_with_quorum(&self) -> Option<Instant> {
         let voters = Vec::from_iter(self.metrics().membership_config.voter_ids());
-        let has_echoes = self.has_echoes();
         let links = self.links.0.lock();
 
         let contact_with = |id: &u64| {
@@ -238,7 +230,7 @@ impl Members {
                 return Some(Instant::now());
             }
             let link = links.get(id).filter(|link| link.round_trip() <= self.timings.longest_round_trip())?;
-            if has_echoes { link.passed_at.min(link.called_at) } else { link.passed_at }
+            link.passed_at.min(link.called_at)
         };
 
         let mut contacts = Vec::from_iter(voters.iter().filter_map(contact_with));

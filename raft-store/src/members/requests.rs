@@ -53,26 +53,22 @@ impl Members {
             }
             MembersRequest::Remove(_) | MembersRequest::TransferLeader(_) => match self.may_change(bearer) {
                 Ok(()) => self.answer_as_leader(request, bearer).await.unwrap_or_else(MembersReply::Failed),
-                // The sender's state is behind, so it did not send the token yet. `Unavailable` makes it
-                // retry.
-                Err(Denial::NoToken(_)) => MembersReply::Failed(MembersError::Unavailable),
+                // A stale state may lack the token. `Unavailable` makes the sender retry.
+                Err(_) if !crate::proposer::is_up_to_date_leader(&self.raft) => {
+                    MembersReply::Failed(MembersError::Unavailable)
+                }
                 Err(denial) => refused("cannot change the members", denial.to_string()),
             },
         }
     }
 
-    /// Checks that the token may manage nodes. Allows a missing token while the cluster is at release 0.1,
-    /// because nodes of 0.4 and 0.5 then send none.
+    /// Checks that the token may manage nodes.
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
+        let bearer = bearer.ok_or(Denial::NoToken(Right::Admin))?;
         let state = &self.view.current().state;
-        match bearer {
-            None if !state.forwards_tokens() => Ok(()),
-            None => Err(Denial::NoToken(Right::Admin)),
-            Some(bearer) => {
-                let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
-                state.token_allows(token, Right::Admin, domain::Subject::Operations)
-            }
-        }
+
+        let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
+        state.token_allows(token, Right::Admin, domain::Subject::Operations)
     }
 
     /// Asks the leader for a membership change, with a user's token or on this node's own behalf. Retries on

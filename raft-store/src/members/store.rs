@@ -100,25 +100,6 @@ impl Store {
         metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.is_leader())));
     }
 
-    /// Removes a member permanently. The removal is committed when this function returns. Soon after, the
-    /// node stops voting and leaves Raft's membership.
-    ///
-    /// # Errors
-    /// Fails with [`MembersError::Refused`] if the remaining voters would lack a quorum. The message says
-    /// what to do first.
-    pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.membership().request_change(MembersRequest::Remove(node), None).await.map(drop)
-    }
-
-    /// Transfers leadership to `to`, or by default to the voter with the most complete log. Returns the new
-    /// leader.
-    pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self.membership().request_change(MembersRequest::TransferLeader(to), None).await? {
-            MembersReply::Leader(leader) => Ok(leader),
-            _ => Err(MembersError::Unknown),
-        }
-    }
-
     /// Transfers leadership to another voter if this node leads. Call this before a planned stop. A failure
     /// or timeout is only logged, because the other nodes then elect a leader themselves.
     pub async fn hand_over(&self) {

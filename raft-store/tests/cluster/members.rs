@@ -5,7 +5,7 @@ use std::time::Duration;
 use domain::{NodeId, TokenId};
 use raft_store::{MembersError, Role, Store, Voting};
 
-use super::nodes::{Nodes, Result};
+use super::nodes::{ADMIN, Nodes, Result};
 use super::token;
 
 fn voters(store: &Store) -> usize {
@@ -35,7 +35,7 @@ async fn nodes_that_were_let_in_become_voters_two_at_a_time() -> Result {
     // A learner forwards proposals and receives the whole log.
     nodes.sees(fourth, "who leads", |store| store.leadership().borrow().leader.is_some()).await?;
     nodes.store(fourth).linearizable().await?;
-    nodes.store(fourth).propose(token(77)).await?.accepted()?;
+    nodes.admin(fourth).propose(token(77)).await?.accepted()?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(77))).await?;
     let members = nodes.store(fourth).members().await;
     let roles: Vec<_> = members.iter().map(|member| member.role).collect();
@@ -55,14 +55,14 @@ async fn leadership_is_handed_over_on_request_and_before_a_stop() -> Result {
     let third = (first + 2) % 3;
     // Ask a node that neither leads nor will lead.
     let to = nodes.id(second)?;
-    assert_eq!(nodes.store(third).transfer_leader(Some(to)).await?, to);
+    assert_eq!(nodes.admin(third).transfer_leader(Some(to)).await?, to);
     nodes.sees(second, "itself lead", |store| store.leadership().borrow().is_me).await?;
-    let nobody = nodes.store(first).transfer_leader(Some(NodeId(5))).await;
+    let nobody = nodes.admin(first).transfer_leader(Some(NodeId(5))).await;
     assert_eq!(nobody, Err(MembersError::NotFound { node: NodeId(5) }));
     nodes.store(second).hand_over().await;
     assert!(!nodes.store(second).leadership().borrow().is_me);
     nodes.stop(second).await;
-    nodes.store(first).propose(token(8)).await?.accepted()?;
+    nodes.admin(first).propose(token(8)).await?.accepted()?;
     nodes.stop_all().await;
     Ok(())
 }
@@ -78,7 +78,8 @@ async fn request_for_another_leader_waits_until_a_node_leads() -> Result {
     nodes.stop(started).await;
     let store = nodes.store(asked).clone();
     let to = nodes.id(asked)?;
-    let (leader, started) = tokio::join!(store.transfer_leader(Some(to)), nodes.start(started));
+    let admin = store.on_behalf_of(&ADMIN);
+    let (leader, started) = tokio::join!(admin.transfer_leader(Some(to)), nodes.start(started));
     started?;
     assert_eq!(leader, Ok(to));
     nodes.stop_all().await;
@@ -100,7 +101,7 @@ async fn a_removed_node_knows_it_also_when_it_was_away_and_when_it_led() -> Resu
     let gone = nodes.id(away)?;
     let led = nodes.id(leader)?;
     // The spare becomes a voter once it has been reachable for a while.
-    nodes.store(other).remove_member(gone).await?;
+    nodes.admin(other).remove_member(gone).await?;
     let without = |id: NodeId| {
         move |store: &Store| {
             let status = store.status();
@@ -114,13 +115,13 @@ async fn a_removed_node_knows_it_also_when_it_was_away_and_when_it_led() -> Resu
     nodes.stop(away).await;
 
     nodes.sees(other, "the spare vote", |store| voters(store) == 3).await?;
-    nodes.store(leader).remove_member(led).await?;
+    nodes.admin(leader).remove_member(led).await?;
     let removed = tokio::time::timeout(Duration::from_secs(60), nodes.store(leader).removed()).await?;
     assert_eq!(removed.node, led);
     nodes.sees(other, "two members", without(led)).await?;
     assert_eq!(voters(nodes.store(other)), 2);
     nodes.stop(leader).await;
-    nodes.store(spare).propose(token(9)).await?.accepted()?;
+    nodes.admin(spare).propose(token(9)).await?.accepted()?;
     nodes.stop_all().await;
     Ok(())
 }
@@ -135,7 +136,7 @@ async fn a_removal_that_would_cost_the_majority_is_refused() -> Result {
     nodes.stop(away).await;
     let id = nodes.id(other)?;
     // The leader has not noticed the silence yet.
-    let refused = nodes.store(leader).remove_member(id).await;
+    let refused = nodes.admin(leader).remove_member(id).await;
     let Err(MembersError::Refused { why, .. }) = refused else { return Err(format!("{refused:?}").into()) };
     assert!(why.contains(&format!("bring n{away} back")), "{why}");
     assert!(nodes.store(leader).state().removed.is_empty());
@@ -162,7 +163,7 @@ async fn a_dead_voters_place_is_taken_by_a_learner_and_it_comes_back_as_one() ->
             voters.contains(&spare_id) && !voters.contains(&dead_id) && voters.len() == 3
         })
         .await?;
-    nodes.store(leader).propose(token(5)).await?.accepted()?;
+    nodes.admin(leader).propose(token(5)).await?.accepted()?;
     nodes.start(dead).await?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(5))).await?;
     nodes.sees(dead, "itself a learner", |store| store.status().learners == [dead_id]).await?;
@@ -178,7 +179,7 @@ async fn a_member_that_comes_back_elsewhere_is_found() -> Result {
     let moving = (leader + 1) % 3;
     nodes.stop(moving).await;
     nodes.move_away(moving)?;
-    nodes.store(leader).propose(token(6)).await?.accepted()?;
+    nodes.admin(leader).propose(token(6)).await?.accepted()?;
     nodes.start(moving).await?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(6))).await?;
     let id = nodes.id(moving)?;
@@ -186,7 +187,7 @@ async fn a_member_that_comes_back_elsewhere_is_found() -> Result {
     // The membership has the new address, too, for nodes that did not hear it from the moved node.
     let other = (leader + 2) % 3;
     nodes.sees(leader, "it caught up", |store| store.status().lag.iter().all(|(_, lag)| *lag == 0)).await?;
-    nodes.store(leader).transfer_leader(Some(id)).await?;
+    nodes.admin(leader).transfer_leader(Some(id)).await?;
     nodes
         .sees(other, "the new address in the membership", |store| {
             let leader = store.leadership().borrow().leader.clone();
@@ -249,7 +250,7 @@ async fn a_node_that_lost_its_log_does_not_vote_again_under_its_id() -> Result {
     // continues without it.
     lose(&nodes.data_dir(wiped), &["node-id"])?;
     nodes.start(wiped).await?;
-    nodes.store(other).propose(token(1)).await?.accepted()?;
+    nodes.admin(other).propose(token(1)).await?.accepted()?;
     loop {
         let members = nodes.store(leader).members().await;
         if members.iter().any(|member| member.id == id && member.silent > Some(Duration::from_secs(2))) {

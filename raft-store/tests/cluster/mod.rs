@@ -42,6 +42,7 @@ fn submit(spec: usize, label: usize) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_new_nodes_become_one_cluster_with_one_admin_token() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
+    nodes.has_known_token = false;
     nodes.start_all().await?;
     let leader = nodes.leader().await?;
     nodes.all_have(|state| state.cluster.is_some()).await?;
@@ -67,8 +68,8 @@ async fn a_command_proposed_anywhere_is_applied_everywhere_in_one_order() -> Res
     nodes.all_have(|state| state.cluster.is_some()).await?;
     let mut indices = BTreeSet::new();
     for n in 0..3 {
-        let store = nodes.store(n);
-        let many = (0..200).map(|i| store.propose(token(n as u128 * 1000 + i + 10)));
+        let admin = nodes.admin(n);
+        let many = (0..200).map(|i| admin.propose(token(n as u128 * 1000 + i + 10)));
         for committed in futures::future::join_all(many).await {
             let committed = committed?;
             assert_eq!(committed.reply, Reply::Done);
@@ -82,7 +83,7 @@ async fn a_command_proposed_anywhere_is_applied_everywhere_in_one_order() -> Res
     }
     nodes.hashes_agree().await?;
     let follower = (leader + 1) % 3;
-    let index = nodes.store(follower).propose(token(9999)).await?.index;
+    let index = nodes.admin(follower).propose(token(9999)).await?.index;
     assert!(nodes.store(follower).linearizable().await? >= index);
     assert!(
         nodes.store(follower).state().tokens.contains(&TokenId(9999)),
@@ -101,10 +102,10 @@ async fn the_rest_goes_on_without_its_leader_and_the_leader_catches_up() -> Resu
     nodes.stop(first).await;
     let survivor = (first + 1) % 3;
     // The proposal waits for a new leader and is then committed. The caller need not retry.
-    nodes.store(survivor).propose(token(77)).await?;
+    nodes.admin(survivor).propose(token(77)).await?;
     let second = nodes.leader().await?;
     assert_ne!(second, first);
-    let index = nodes.store(survivor).propose(submit(1, 1)).await?.index;
+    let index = nodes.admin(survivor).propose(submit(1, 1)).await?.index;
     nodes.start(first).await?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(77))).await?;
     nodes.hashes_agree().await?;
@@ -126,8 +127,8 @@ async fn the_rest_goes_on_without_its_leader_and_the_leader_catches_up() -> Resu
 async fn everything_is_there_after_all_were_restarted() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
     nodes.start_all().await?;
-    nodes.leader().await?;
-    let committed = nodes.store(0).propose(token(5)).await?;
+    nodes.all_have(|state| state.cluster.is_some()).await?;
+    let committed = nodes.admin(0).propose(token(5)).await?;
     nodes.stop_all().await;
     nodes.start_all().await?;
     nodes.leader().await?;
@@ -147,7 +148,7 @@ async fn without_a_quorum_nothing_is_acknowledged() -> Result {
     nodes.all_have(|state| state.cluster.is_some()).await?;
     nodes.stop(0).await;
     nodes.stop(1).await;
-    let error = nodes.store(2).propose(token(5)).await.err().ok_or("acknowledged without a quorum")?;
+    let error = nodes.admin(2).propose(token(5)).await.err().ok_or("acknowledged without a quorum")?;
     assert!(matches!(error, ProposeError::Unavailable | ProposeError::Unknown), "{error}");
     assert!(!nodes.store(2).state().tokens.contains(&TokenId(5)));
     nodes.stop_all().await;
@@ -158,7 +159,7 @@ async fn without_a_quorum_nothing_is_acknowledged() -> Result {
 async fn fewer_nodes_than_expected_begin_no_cluster() -> Result {
     let mut nodes = Nodes::new(2, 3)?;
     nodes.start_all().await?;
-    let error = nodes.store(0).propose(token(5)).await.err().ok_or("two of three began a cluster")?;
+    let error = nodes.admin(0).propose(token(5)).await.err().ok_or("two of three began a cluster")?;
     assert_eq!(error, ProposeError::Unavailable);
     assert!(nodes.stores().all(|store| store.status().voters.is_empty()));
     nodes.stop_all().await;
@@ -174,7 +175,7 @@ async fn nodes_of_another_cluster_are_refused() -> Result {
     let mut other = Nodes::beside(&one, 1, 2)?;
     other.start_all().await?;
     let error =
-        other.store(0).propose(token(5)).await.err().ok_or("a node of another cluster was taken in")?;
+        other.admin(0).propose(token(5)).await.err().ok_or("a node of another cluster was taken in")?;
     assert_eq!(error, ProposeError::Unavailable);
     assert_eq!(one.store(0).status().voters.len(), 1);
     other.stop_all().await;
@@ -189,7 +190,7 @@ async fn a_command_over_the_limit_is_refused_before_it_is_proposed() -> Result {
     nodes.all_have(|state| state.cluster.is_some()).await?;
     // A command that can be proposed but not sent would stop replication, whichever part makes it large.
     for command in [submit(600 * 1024, 1), submit(1, 600 * 1024)] {
-        let error = nodes.store(0).propose(command).await.err().ok_or("600 KiB were proposed")?;
+        let error = nodes.admin(0).propose(command).await.err().ok_or("600 KiB were proposed")?;
         assert!(matches!(error, ProposeError::TooLarge { .. }), "{error}");
     }
     nodes.stop_all().await;

@@ -1,7 +1,7 @@
 //! Test support: stores with their ports and directories, which can be started and stopped.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use clock::SystemClock;
@@ -9,7 +9,9 @@ use cluster_state::ClusterState;
 use domain::{NodeId, TokenId};
 use fixtures::wait::{self, Wait};
 use raft_store::disk::LocalDisk;
-use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
+use raft_store::{
+    AuthorizedStore, Bearer, Compaction, LogSizes, Options, Store, TOKEN_FILE, Timings, Voting, identity,
+};
 use sha2::{Digest, Sha256};
 use state_machine::Command;
 use tokio::task::JoinSet;
@@ -17,6 +19,9 @@ use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
 
 pub use fixtures::Result;
+
+const SECRET: &str = "troupe_admin";
+pub static ADMIN: LazyLock<Bearer> = LazyLock::new(|| Bearer::new(SECRET));
 
 /// Timeout for a condition, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,6 +45,8 @@ pub struct Nodes {
     expect: usize,
     seeds: Vec<String>,
     nodes: Vec<Node>,
+    /// Whether a new cluster gets [`ADMIN`] as its first token.
+    pub has_known_token: bool,
     pub voting: Voting,
     pub compaction: Compaction,
 }
@@ -81,6 +88,7 @@ impl Nodes {
             expect,
             seeds,
             nodes,
+            has_known_token: true,
             voting: Voting::default(),
             compaction: Compaction::default(),
         })
@@ -152,6 +160,11 @@ impl Nodes {
 
     pub async fn start(&mut self, n: usize) -> Result {
         let data_dir = self.data_dir(n);
+        if self.has_known_token {
+            std::fs::create_dir_all(&data_dir)?;
+            std::fs::write(data_dir.join(TOKEN_FILE), SECRET)?;
+        }
+
         let seeds = self.seeds.clone();
         let expect = self.expect;
         let pace = (self.voting, self.compaction);
@@ -176,6 +189,10 @@ impl Nodes {
 
     pub fn store(&self, n: usize) -> &Store {
         &self.nodes[n].running.as_ref().expect("the node runs").store
+    }
+
+    pub fn admin(&self, n: usize) -> AuthorizedStore<'_> {
+        self.store(n).on_behalf_of(&ADMIN)
     }
 
     pub fn stores(&self) -> impl Iterator<Item = &Store> {

@@ -21,7 +21,7 @@ async fn begun(count: usize) -> Result<Nodes> {
 
 async fn create_tokens(nodes: &Nodes, at: usize) -> Result {
     for n in TOKENS {
-        nodes.store(at).propose(token(n)).await?.accepted()?;
+        nodes.admin(at).propose(token(n)).await?.accepted()?;
     }
     all_have_the_tokens(nodes).await
 }
@@ -70,7 +70,7 @@ async fn shortened_log_of_a_follower_or_a_leader_is_repaired() -> Result {
         nodes.start(cut).await?;
         assert_eq!(nodes.store(cut).quarantine(), None);
         nodes.store(cut).linearizable().await?;
-        nodes.store(cut).propose(token(1)).await?.accepted()?;
+        nodes.admin(cut).propose(token(1)).await?.accepted()?;
         nodes.hashes_agree().await?;
         nodes.stop_all().await;
     }
@@ -99,7 +99,7 @@ async fn elects_no_leader_without_the_entries(lose: fn(&Path, &Path) -> Result, 
     let explains =
         |said: String| said.contains(why) && said.contains(&waits) && said.contains("troupe cluster");
     nodes.sees(loser, "whom it needs", |store| store.quarantine().is_some_and(explains)).await?;
-    let refused = nodes.store(behind).propose(token(1)).await;
+    let refused = nodes.admin(behind).propose(token(1)).await;
     assert!(matches!(refused, Err(ProposeError::Unavailable | ProposeError::Unknown)), "{refused:?}");
     assert!(nodes.stores().all(|store| !store.leadership().borrow().is_me));
     nodes.start(holder).await?;
@@ -149,7 +149,7 @@ async fn cluster_whose_directories_were_all_copied_goes_on() -> Result {
             copy_log(&data.join("moved"), &data.join("log"))?;
         }
         nodes.start_all().await?;
-        nodes.store(nodes.leader().await?).propose(token(1)).await?.accepted()?;
+        nodes.admin(nodes.leader().await?).propose(token(1)).await?.accepted()?;
         all_have_the_tokens(&nodes).await?;
         nodes.stop_all().await;
     }
@@ -194,7 +194,7 @@ async fn only_node_with_a_shortened_log_starts_only_after_a_recovery() -> Result
     let me = NodeAddress { name: "n0".to_owned(), cluster_addr: nodes.addr(0).to_owned() };
     recovery.recover(me, Timestamp(1)).await?;
     nodes.start(0).await?;
-    nodes.store(0).propose(token(1)).await?.accepted()?;
+    nodes.admin(0).propose(token(1)).await?.accepted()?;
     assert!(nodes.store(0).state().tokens.contains(&TokenId(TOKENS.start)));
     nodes.stop_all().await;
     Ok(())

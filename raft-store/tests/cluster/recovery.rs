@@ -26,7 +26,7 @@ async fn stopped(count: u128) -> Result<Nodes> {
     nodes.start_all().await?;
     nodes.all_have(|state| state.cluster.is_some()).await?;
     for n in 0..count {
-        nodes.store(0).propose(token(100 + n)).await?.accepted()?;
+        nodes.admin(0).propose(token(100 + n)).await?.accepted()?;
     }
     nodes.all_have(|state| state.tokens.len() as u128 == count + 1).await?;
     nodes.stop_all().await;
@@ -76,9 +76,9 @@ async fn the_old_cluster_and_the_new_one_have_nothing_to_do_with_each_other() ->
     // The other nodes come back after all. They are a majority of the old cluster.
     nodes.start_all().await?;
     nodes.sees(0, "itself lead", |store| store.leadership().borrow().is_me).await?;
-    nodes.store(0).propose(token(1)).await?.accepted()?;
+    nodes.admin(0).propose(token(1)).await?.accepted()?;
     nodes.sees(1, "a leader of the old", |store| store.leadership().borrow().leader.is_some()).await?;
-    nodes.store(1).propose(token(2)).await?.accepted()?;
+    nodes.admin(1).propose(token(2)).await?.accepted()?;
     nodes.sees(2, "what the old accepts", |store| store.state().tokens.contains(&TokenId(2))).await?;
     assert_eq!(nodes.store(0).state().cluster, Some(new));
     assert_ne!(nodes.store(1).state().cluster, Some(new));
@@ -102,7 +102,7 @@ async fn interrupted_recovery_has_taken_effect_and_can_be_repeated() -> Result {
     nodes.start(0).await?;
     nodes.sees(0, "itself lead", |store| store.leadership().borrow().is_me).await?;
     assert_eq!((nodes.store(0).state().cluster, nodes.store(0).state().tokens.len()), (Some(first), 4));
-    nodes.store(0).propose(token(1)).await?.accepted()?;
+    nodes.admin(0).propose(token(1)).await?.accepted()?;
     nodes.stop(0).await;
 
     let again = Recovery::open(&nodes.data_dir(0)).await?;

@@ -13,7 +13,7 @@ use super::token;
 async fn make_leader(nodes: &Nodes, n: usize) -> Result {
     let id = nodes.id(n)?;
     let hand_over = async {
-        while nodes.store(n).transfer_leader(Some(id)).await != Ok(id) {
+        while nodes.admin(n).transfer_leader(Some(id)).await != Ok(id) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -37,7 +37,7 @@ async fn comes_back(compaction: Compaction, tokens: u128) -> Result<Nodes> {
     nodes.sees(first, "the new member vote", |store| store.status().voters.contains(&id)).await?;
     make_leader(&nodes, joined).await?;
     for n in 0..tokens {
-        nodes.store(joined).propose(token(100 + n)).await?.accepted()?;
+        nodes.admin(joined).propose(token(100 + n)).await?.accepted()?;
     }
     nodes.start(away).await?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(99 + tokens))).await?;
@@ -72,7 +72,7 @@ async fn member_that_was_away_follows_a_leader_that_took_the_name_of_a_removed_o
 
     let replaced = (first + 1) % 3;
     let old = nodes.id(replaced)?;
-    nodes.store(first).remove_member(old).await?;
+    nodes.admin(first).remove_member(old).await?;
     nodes.store(replaced).removed().await;
     nodes.stop(replaced).await;
     std::fs::remove_dir_all(nodes.data_dir(replaced).parent().ok_or("no parent")?)?;
@@ -81,7 +81,7 @@ async fn member_that_was_away_follows_a_leader_that_took_the_name_of_a_removed_o
     let id = nodes.id(new)?;
     nodes.sees(first, "the new member vote", |store| store.status().voters.contains(&id)).await?;
     make_leader(&nodes, new).await?;
-    nodes.store(new).propose(token(100)).await?.accepted()?;
+    nodes.admin(new).propose(token(100)).await?.accepted()?;
 
     nodes.start(away).await?;
     nodes.all_have(|state| state.tokens.contains(&TokenId(100))).await?;

@@ -58,10 +58,9 @@ impl ClusterState {
         Requester { member, secret, token }
     }
 
-    /// Returns whether every member sends the person's token with the commands it forwards. Nodes of release
-    /// 0.1 do not, so forwarded commands without a token are accepted until the cluster is upgraded.
+    /// Returns whether an entry may name the token of the person who has asked for it.
     #[must_use]
-    pub fn forwards_tokens(&self) -> bool {
+    pub fn records_tokens(&self) -> bool {
         self.release.has(Capability::ForwardedTokens)
     }
 

@@ -11,7 +11,7 @@ use crate::ClusterState;
 /// What jobs use for less time than this is no pressure.
 const BRIEF_MILLIS: u64 = 10 * 60 * 1000;
 
-/// Nothing goes sooner than it would have before release 0.4.
+/// Nothing goes sooner than this, which is all that the defaults of releases up to 0.3 have kept.
 pub const MIN_HISTORY_MILLIS: u64 = 30 * DAY_MILLIS;
 
 /// One audit record must have room to name all that a command removes.

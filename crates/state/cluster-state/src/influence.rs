@@ -15,8 +15,7 @@ impl JobView {
 
     /// Returns whether an influence counts for the identity, caches and volumes of a run's jobs. Every influence counts
     /// for their artifacts.
-    #[must_use]
-    pub fn is_restricted_by(&self, run: RunId, influence: &Influence) -> bool {
+    fn is_restricted_by(&self, run: RunId, influence: &Influence) -> bool {
         let repo = self.runs().get(&run).and_then(|run| run.repo).filter(|repo| self.repos().contains(repo));
         !influence.is_named_ref()
             || repo.is_none_or(|repo| !self.repo_follows(repo, OldRule::TrustedNamedRefs))

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use domain::branches::may_include_more;
 use domain::{
-    Environment, ListedJobs, Repo, RepoId, RepoSettings, SecretLimits, Shadow, StoredList, StoredMode,
-    StoredSetting, WorkflowPolicy, names,
+    Environment, ListedJobs, Repo, RepoId, RepoSettings, RootlessDocker, SecretLimits, Shadow, StoredList,
+    StoredMode, StoredSetting, WorkflowPolicy, names,
 };
 
 use crate::options::{self, RepoChange};
@@ -28,16 +28,6 @@ pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<St
                 of_environment(old, after.environments.get(key)),
             );
         }
-    }
-    // Only before release 0.4 does a change of settings start such jobs.
-    for (id, _) in
-        before.reviews.iter().filter(|(id, review)| review.is_open() && !after.reviews.contains(id))
-    {
-        let starts = after.jobs.get(id).is_some_and(|job| job.outcome().is_none());
-        add(
-            format!("job {id}"),
-            those_that_apply([(starts, "starts without the approval that it waits for")]),
-        );
     }
     for ((repo, environment, secret), old) in before.secret_limits.iter() {
         let scope = ValueScope::in_repo(*repo, Some(environment.to_string()).filter(|name| !name.is_empty()));
@@ -248,7 +238,11 @@ pub(crate) fn shares_with_more(RepoChange { old, new, .. }: RepoChange<'_>) -> b
 
 fn of_repo_in_file(after: &ClusterState, old: &RepoSettings, new: &RepoSettings) -> Vec<&'static str> {
     let gets_secrets = |shadow: Option<Shadow>| shadow.is_none_or(|shadow| shadow.has_secrets);
+    // A file that names another value says so clearly, but `--prune` also resets an option that the file omits.
+    let forgets_no_docker = *old.repo.chosen_rootless_docker == Some(RootlessDocker::Off)
+        && new.repo.chosen_rootless_docker.is_none();
     let mut lifted = those_that_apply([
+        (forgets_no_docker, "gives its jobs a Docker engine"),
         (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
         (old.shadow.is_some() && new.shadow.is_none(), "leaves the shadow, so its jobs deploy"),
         (gets_secrets(new.shadow) && !gets_secrets(old.shadow), "gives secrets to its jobs"),

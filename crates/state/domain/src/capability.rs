@@ -1,7 +1,7 @@
 //! What each release has added that other nodes must understand (docs/adr/0080).
 //!
 //! Add a capability under the unreleased release. Never move one to another release, because old logs must apply
-//! as they did. Capabilities are not stored, so their names and order may change.
+//! as they did. Capabilities are not stored, so their names and order may change, and one goes when nothing asks for it.
 
 use crate::Release;
 
@@ -35,18 +35,12 @@ capabilities! {
         ExternalActions,
         /// A person's command carries that person's token, and runs record who asked for them.
         ForwardedTokens,
-        /// Events keep their whole payload, and all kinds of events start workflows.
-        FullEvents,
         /// The state records why a job was skipped or did not succeed.
         JobReasons,
         /// Rules send notifications about failed and recovered workflows.
         Notifications,
-        /// Nodes announce their properties, and jobs have requirements and an image hint.
-        Placement,
         /// The queue has a policy, fair shares and reservations.
         QueuePolicy,
-        /// A repository can allow Docker, share its actions and have public badges.
-        RepoOptions,
         /// An environment can forbid self-review, and a new review rule also holds queued jobs.
         ReviewRules,
         /// Runs keep the warnings of their expansion.
@@ -61,34 +55,22 @@ capabilities! {
     THIRD {
         /// Changes and refusals enter the audit log.
         AuditLog,
-        /// Connections to forges enable repositories and sign people in.
-        Connections,
         /// The state records each repository's last webhook, fetch and commit status.
         Contacts,
-        /// Environments have allowed refs, wait timers and reviewers.
-        EnvironmentRules,
         /// Runs have a numeric `github.run_id` and GitHub's paths.
         GitHubRunIds,
-        /// A token can be limited to some repositories.
-        Grants,
         /// Runs may have more jobs and larger specifications.
         LargeRuns,
         /// The policy sets the sizes of jobs, the labels that no node has, and who may use a pool.
         MachinePolicy,
-        /// Pools create and remove workers as the demand changes.
-        Pools,
         /// A push that was found without its webhook does not run again when the webhook arrives.
         RecoveredPushes,
-        /// Notification rules can belong to a repository, and send to chat services.
-        RepoNotifications,
         /// A repository with a new source is a new repository, and the old runs cannot run again.
         RepoReplacement,
         /// All reruns of a run share its number, and count their attempts together.
         RerunFamilies,
         /// Removing a token also removes its sessions.
         SessionsEndWithToken,
-        /// Runs and caches have a trust level, and repositories have settings for trust and checks.
-        TrustLevels,
     }
     FOURTH {
         /// The cluster has a default for how long artifacts are kept.
@@ -103,12 +85,6 @@ capabilities! {
         Drivers,
         /// The cluster and its repositories record which defaults they have.
         Presets,
-        /// The Docker engines of jobs keep their layers as caches.
-        EngineLayers,
-        /// Events record their sender's id and membership, merge conflicts, and the runs that led to them.
-        EventOrigins,
-        /// Forges, and tokens with the right `dispatch`, can dispatch workflows.
-        ForgeDispatches,
         /// Connections track a forge's names and group ids, and renew roles when their groups change.
         ForgeIdentities,
         /// A disabled, archived or moved repository keeps its data, and single workflows can be disabled.
@@ -127,8 +103,6 @@ capabilities! {
         RefComparison,
         /// A worker that a person has removed cannot come back.
         RemovedWorkersStayOut,
-        /// A repository can forbid shells and trials, and has settings for rootless Docker and polling.
-        RepoRestrictions,
         /// Attempts report what they have used, and the state sums that by workflow and month.
         ResourceUsage,
         /// Settings that name a repository follow its owner's rename, and end when it is removed.
@@ -145,16 +119,10 @@ capabilities! {
         AuditedSettings,
         /// Blobs stay as long as a backup needs them.
         BackupsKeepBlobs,
-        /// Archives of caches keep all symbolic links.
-        CacheLinks,
         /// Jobs can use SHA-256 commits and actions named with `$/`, and runs record their workflow's commit.
         CommitFeatures,
-        /// A peer whose disk is too small gives up copies.
-        DiskRelief,
         /// Runs record their base commit, the state records flaky tests, and a repository can have them retried.
         FailureKinds,
-        /// A ref that a workflow checks out by name is an influence of its own kind.
-        NamedRefInfluences,
         /// Allow-lists limit where jobs connect, and attempts record where they did.
         NetworkRules,
         /// Workers may stay behind the agreed release.
@@ -163,18 +131,10 @@ capabilities! {
         RefHistory,
         /// Each workflow has a verdict on each branch and tag, which outlives its runs.
         RefVerdicts,
-        /// Runs record whether their repository is private, so that its jobs need permissions to read.
-        ReadPermissions,
-        /// A review has a comment.
-        ReviewComments,
         /// The rules of a removed repository's environments still hold back the jobs of its open runs.
         RulesOutlastRepos,
         /// Runs have a place in their repository's order, can be moved forward, and can be cancelled when they are replaced.
         RunOrder,
-        /// An attempt records the names of its failed tests and its error, so that a search finds them.
-        SearchedFailures,
-        /// Jobs learn the versions of their secrets, and take nothing that was built with others.
-        SecretVersions,
         /// A shell keeps its user from approving, also after its job was retried.
         ShellsOutlastRetries,
         /// Statements can be deleted.
@@ -207,20 +167,8 @@ capabilities! {
         Rollbacks,
         /// A job's record says whether it may have effects outside the cluster.
         JobEffects,
-        /// A workflow that ignores a pull request's new commit keeps its last result.
-        CarriedTypes,
-        /// Runs wait for approval because of their sender, or as the `pull_request_target` of a public repository.
-        HeldSenders,
-        /// Archives of caches keep the hard links in the workspace.
-        CacheHardLinks,
-        /// An attempt says how much time its snapshot has cost it.
-        SnapshotLosses,
-        /// Each large layer of a job's Docker engine is an entry of its own.
-        SeparateLayers,
         /// The queue's policy maps what jobs ask for in `runs-on`, and a job without a node says so in its status.
         RunsOnTable,
-        /// The cluster keeps copies of actions and of Node.js, for times when their servers are down.
-        KeptDownloads,
         /// Deleting a log sends the statuses again that may have quoted it.
         QuotedFailures,
     }

@@ -141,7 +141,6 @@ fn filters() -> Vec<Change> {
     add(&["main", "refs/tags/main", "Größe", "größe", "refs/pull/7/head"], |filter, name| {
         filter.branch = name.into()
     });
-    add(&[""], |filter, _| filter.repos_by_ref_only.push(RepoId(2)));
     add(&["0", "0e", "0eff0", "ff"], |filter, digits| filter.commit = digits.into());
     add(&["ci.yml", ".github/workflows/ci.yml", "ci"], |filter, name| filter.workflow = name.into());
     add(&["adalbert", "éva", "ad"], |filter, name| filter.senders.push(name.into()));

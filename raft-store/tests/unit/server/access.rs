@@ -81,7 +81,7 @@ async fn cluster(dir: &std::path::Path) -> Result<(Alone, Connector)> {
         node.store.propose(command).await?.accepted()?;
     }
     let mut applied = node.store.applied();
-    let agreed = applied.wait_for(|_| node.store.state().forwards_tokens());
+    let agreed = applied.wait_for(|_| node.store.state().records_tokens());
     tokio::time::timeout(PEER_TIMEOUT, agreed).await??;
     let peer = caller(dir, identity(dir, "peer")?, PEER)?;
     Ok((node, peer))
@@ -115,7 +115,7 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     assert!(!has_evil(&node.store.state()));
     let remove = || MembersRequest::Remove(NodeId(ME));
     for (request, words) in [
-        (Request::Members(remove()), "nothing was changed, try again"),
+        (Request::Members(remove()), "none was sent"),
         (Request::MembersFor(Bearer::new(SUBMIT), remove()), "has the right submit"),
         (Request::MembersFor(Bearer::new(ADMIN), remove()), "the only voter"),
     ] {
@@ -172,7 +172,7 @@ async fn a_removed_node_is_told_so_and_nothing_else() -> Result {
     let dir = tempfile::tempdir()?;
     let (node, peer) = cluster(dir.path()).await?;
     let mut link = peer.open(&node.addr, Some((ME, "me"))).await?;
-    node.store.remove_member(NodeId(PEER)).await?;
+    node.store.on_behalf_of(&Bearer::new(ADMIN)).remove_member(NodeId(PEER)).await?;
     // The removed node is served until it has left the membership, but its proposals are refused.
     let words = "node 000000000000000c was removed from this cluster";
     let left = async {
@@ -219,7 +219,7 @@ async fn actors_receive_links_of_present_members_only() -> Result {
     let mut leader_contact =
         tokio::time::timeout(PEER_TIMEOUT, node.actors.recv()).await?.ok_or("no link")?;
     assert_eq!(leader_contact.peer.as_str(), "peer");
-    node.store.remove_member(NodeId(PEER)).await?;
+    node.store.on_behalf_of(&Bearer::new(ADMIN)).remove_member(NodeId(PEER)).await?;
     let end = tokio::time::timeout(PEER_TIMEOUT, leader_contact.stream.read(&mut [0])).await?;
     assert!(end.is_err_and(|error| error.to_string().contains("was removed from the cluster")));
     node.store.shutdown().await;

@@ -87,7 +87,7 @@ pub(super) fn member_names_are_unique(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// M-2: a removed node stays removed, and the record of a used join token never changes.
+/// M-2: a removed node stays removed, and a join token stays used by the same node.
 pub(super) fn removal_is_permanent(before: &ClusterState, after: &ClusterState) -> Check {
     let is_full = after.removed_workers.len() == domain::limits::MAX_REMOVED_WORKERS;
     let may_go = |id: NodeId, index| is_full && before.removed_workers.contains(&(index, id));
@@ -97,7 +97,7 @@ pub(super) fn removal_is_permanent(before: &ClusterState, after: &ClusterState) 
         return violation("M-2", format!("node {id} had been removed"));
     }
     for (id, token) in before.join_tokens.iter().filter(|(_, token)| token.used.is_some()) {
-        if after.join_tokens.get(id).is_some_and(|now| now != token) {
+        if after.join_tokens.get(id).is_some_and(|now| now.used != token.used) {
             return violation("M-2", format!("join token {id} had been used as {:?}", token.used));
         }
     }

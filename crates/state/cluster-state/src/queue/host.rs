@@ -143,7 +143,9 @@ impl NodeProfile {
     fn new(state: &ClusterState, node: &Node, traits: Arc<NodeProperties>) -> Self {
         let offer = Self::unnamed(state, &node.labels, node.capacity, traits)
             .with_older_release(state.older_release_of(node));
-        Self { name: Some(node.name.clone()), lost: node.lost, drains: node.drains(), ..offer }
+        // The cluster has agreed without this worker, which can no longer connect.
+        let is_left_out = offer.older_release.is_some_and(|own| own < state.release.oldest_worker());
+        Self { name: Some(node.name.clone()), lost: node.lost || is_left_out, drains: node.drains(), ..offer }
     }
 
     pub fn unnamed(

@@ -105,7 +105,7 @@ impl fmt::Display for WaitReason {
                  upgrade them or their machine image"
             ),
             Self::NoNetworkGuard => f.write_str(
-                "it has an allow-list of hosts, which no matching node can enforce; that needs release 0.5, Docker and \
+                "it has an allow-list of hosts, which no matching node can enforce; that needs Docker and \
                  runner.network_guard. See `troupe network show`, and x-troupe.network in its workflow",
             ),
             Self::ReusedMachines => f.write_str(

@@ -58,7 +58,7 @@ impl Material {
 
     #[must_use]
     pub fn hashed(kind: MaterialKind, name: impl Into<String>, digest: &Digest) -> Self {
-        Self { digest: digest.iter().map(|byte| format!("{byte:02x}")).collect(), ..Self::named(kind, name) }
+        Self { digest: hex::encode(digest), ..Self::named(kind, name) }
     }
 
     #[must_use]

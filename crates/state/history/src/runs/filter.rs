@@ -15,8 +15,6 @@ pub struct RunFilter {
     pub pull_request: Option<u64>,
     pub created: Option<RangeInclusive<Timestamp>>,
     pub branch: String,
-    /// In these repositories, `branch` does not find the runs of that branch's pull requests.
-    pub repos_by_ref_only: Vec<RepoId>,
     // The remaining fields are in lower case.
     /// The beginning of the commit, in hexadecimal digits.
     pub commit: String,
@@ -49,7 +47,6 @@ impl RunFilter {
         let git_ref = &run.event.git_ref;
         ["", git_ref, short_ref(git_ref)].contains(&self.branch.as_str())
             || pull_request_branch(run) == self.branch
-                && run.repo.is_none_or(|repo| !self.repos_by_ref_only.contains(&repo))
     }
 
     fn has_sender(&self, run: &Run) -> bool {
@@ -81,12 +78,7 @@ impl RunFilter {
         if !self.branch.is_empty() {
             let names =
                 ["", "", "refs/heads/", "refs/tags/"].map(|prefix| text(&format!("{prefix}{}", self.branch)));
-            let list = vec!["?"; self.repos_by_ref_only.len()].join(", ");
-            let repos = self.repos_by_ref_only.iter().map(|repo| repo_value(Some(*repo)));
-            conditions.add(
-                &format!("repo NOT IN ({list}) AND pull_branch = ? OR git_ref IN (?, ?, ?)"),
-                repos.chain(names),
-            );
+            conditions.add("pull_branch = ? OR git_ref IN (?, ?, ?)", names);
         }
         if self.leaves_out_trials() {
             conditions.add("NOT is_trial", []);

@@ -12,7 +12,6 @@
 //! moves, which it calls *steps*, and looks the new move up there. The *older rule* has no history, and compares two
 //! of the `DeliveryKeys` instead. It must stay, because old log entries must give the same state when they are replayed.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_state::{Owner, found_key};
@@ -189,7 +188,7 @@ impl AcceptDelivery {
         let Self { repo, key, digest, event, .. } = self;
         DeliveryKeys {
             by_id: (!key.is_empty()).then(|| format!("delivery:{repo}:{key}").into()),
-            by_body: format!("body:{repo}:{}", hex(digest)).into(),
+            by_body: format!("body:{repo}:{}", hex::encode(digest)).into(),
             by_ref: format!("ref:{repo}:{}", event.git_ref).into(),
             by_commit: found_key(*repo, &event.git_ref, &event.commit),
         }
@@ -359,11 +358,4 @@ impl ApplyContext<'_> {
             self.state.remove_records_of(Owner::Delivery(id));
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -122,7 +122,6 @@ fn read_filter(queries: &Queries, query: &ListRuns) -> Result<RunFilter, Problem
         number: query.number,
         pull_request: query.pull_request,
         created,
-        repos_by_ref_only: Vec::new(),
         branch: trimmed(query.branch.as_deref()).to_owned(),
         commit: prefix_param(
             "commit",
