@@ -71,6 +71,9 @@ pub fn migrated(seen: &Seen) -> Seen {
             settings["repos"].as_object_mut().unwrap().iter_mut().for_each(|(name, repo)| change(name, repo));
         } else if request.starts_with("GET /v1/repos/") && body.get("clone_url").is_some() {
             change_view(body);
+        } else if request.starts_with("GET /v1/verdicts/") && answer.code == 200 {
+            // A verdict repeats its repository's option `combined_status`.
+            change(body["repo"].clone().as_str().unwrap(), body);
         } else if request.starts_with("GET /v1/audit") {
             body["items"].as_array_mut().unwrap().iter_mut().for_each(drop_edition_fields);
         }
