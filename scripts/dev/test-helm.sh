@@ -31,7 +31,7 @@ source "$FILES/pushes.sh"
 
 readonly PARTS=(leader docker doctor network restarts upgrade full-node budget scaling keda lost-volume reinstall last-release)
 readonly FIRST_VALUES=(--values "$FILES/values.yaml")
-readonly RELEASE_0_5=ff9bbf516912985f4313b850b245ea818eea8b7b
+readonly RELEASE_0_6=2caab410b9415bdebd87419f7a0ff847b5e4d623
 export TROUPE_ADDR=http://troupe.troupe.svc.cluster.local:7070
 
 troupe() { "$TROUPE_BIN" "$@"; }
@@ -280,15 +280,15 @@ check_last_release() {
     uninstall
     kubectl delete pvc --all --timeout 2m >/dev/null
     truncate --size 0 runs site.log
-    deploy --values "$IMAGES/values-0.5.yaml" "${FIRST_VALUES[@]}" --set "image=$REGISTRY/troupe:0.5"
+    deploy --values "$IMAGES/values-0.6.yaml" "${FIRST_VALUES[@]}" --set "image=$REGISTRY/troupe:0.6"
     TROUPE_TOKEN=$(read_secret troupe-keys admin-token)
     start_job
     wait_for "a running job" jobs_have_started
     deploy --set "image=$REGISTRY/troupe:new"
     run_job
     finish_jobs
-    wait_for "the new release" matches '.release != "0.5"' troupe status --json
-    say "a cluster with the image and the values of release 0.5 is upgraded during a job"
+    wait_for "the new release" matches '.release != "0.6"' troupe status --json
+    say "a cluster with the image and the values of release 0.6 is upgraded during a job"
 }
 
 describe_failure() {
@@ -331,15 +331,15 @@ main() {
     export CHOSEN=${*:-${PARTS[*]}}
     install_tools
     find_binary
-    released=$("$ROOT/scripts/dev/released-binary.sh" "$RELEASE_0_5")
+    released=$("$ROOT/scripts/dev/released-binary.sh" "$RELEASE_0_6")
     # /tmp may be a file system that cannot hold layers.
     export TMPDIR=/var/tmp IMAGES
     IMAGES=$(mktemp -d)
     trap 'remove_groups; rm -rf "$IMAGES"' EXIT
-    package_image troupe:0.5 "$released"
+    package_image troupe:0.6 "$released"
     package_image troupe:new "$TROUPE_BIN"
     build_other_images
-    git -C "$ROOT" show "$RELEASE_0_5:config/helm/troupe/values.yaml" >"$IMAGES/values-0.5.yaml"
+    git -C "$ROOT" show "$RELEASE_0_6:config/helm/troupe/values.yaml" >"$IMAGES/values-0.6.yaml"
     (
         enter_groups
         run_isolated "$ROOT/scripts/dev/test-helm.sh" --cgroup --uts --ipc

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2016 # The jobs expand their scripts.
 # The second half of scripts/dev/test-release.sh: hosts install the release.
 
-readonly PREVIOUS_RELEASE=ff9bbf51
+readonly PREVIOUS_RELEASE=2caab410
 
 # Arguments: HOST
 run_installer() { on "$1" bash -o pipefail -c "curl -fsSL $RELEASE/install.sh | sh"; }

@@ -81,19 +81,12 @@ pub fn migrated(seen: &Seen) -> Seen {
     seen
 }
 
-/// An audit record no longer lists a repository's edition among the fields that have changed.
+/// An audit record no longer lists the edition of a repository that was added or removed.
 fn drop_edition_fields(record: &mut Value) {
-    let Some(changes) = record.get_mut("changes").and_then(Value::as_array_mut) else { return };
-    changes.retain_mut(|change| {
-        if change["key"] == "cluster" {
-            return true;
-        }
-
-        let fields = change["fields"].as_array_mut().unwrap();
-        let had_fields = !fields.is_empty();
-        fields.retain(|field| field["name"] != "edition");
-        !had_fields || !fields.is_empty()
-    });
+    let changes = record.get_mut("changes").and_then(Value::as_array_mut).into_iter().flatten();
+    for change in changes.filter(|change| change["action"] != "changed") {
+        change["fields"].as_array_mut().unwrap().retain(|field| field["name"] != "edition");
+    }
 }
 
 /// Changes a repository as the API or a settings file shows it. Options that its release did not show stay absent.

@@ -181,7 +181,8 @@ fn is_product(file: &File) -> bool {
 /// Reports product code outside the core that asks for an old rule, which only the replay of old logs may do.
 pub fn old_rules(file: &File) -> Vec<Violation> {
     let may_ask = file.text.contains("OldRule") || file.text.contains("preset");
-    if !is_product(file) || !may_ask || file.path.starts_with("crates/state/") {
+    let reads_old_data = file.path.starts_with("crates/state/") || file.path.ends_with("/migration.rs");
+    if !is_product(file) || !may_ask || reads_old_data {
         return Vec::new();
     }
     let pattern = r"\bOldRule\b|\.\s*preset\s*\(";

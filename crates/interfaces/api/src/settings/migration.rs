@@ -141,18 +141,31 @@ fn set_if_unset(table: &mut Values, option: &str, value: &Value) {
     }
 }
 
-/// Describes a change of the cluster's edition in an audit record. Returns None for any other change.
-pub(super) fn describe_switch(change: &SettingChange) -> Option<SettingChangeView> {
-    let name = |setting: &Option<StoredSetting>| match setting {
-        Some(StoredSetting::OldDefaults(edition)) => Some(edition.to_string()),
-        _ => None,
+/// Adds a change of the cluster's or a repository's edition to the description of an audit record's change.
+pub(super) fn describe_switch(change: &SettingChange, views: &mut Vec<SettingChangeView>) {
+    let (key, old, new) = match (&change.old, &change.new) {
+        (Some(StoredSetting::OldDefaults(old)), Some(StoredSetting::OldDefaults(new))) => {
+            ("cluster".to_owned(), *old, *new)
+        }
+        (Some(StoredSetting::Repo(old)), Some(StoredSetting::Repo(new))) => {
+            let key = Key::new(&catalog::REPO, &[new.repo.name.as_str()]);
+            (key.to_string(), old.repo.preset(), new.repo.preset())
+        }
+        _ => return,
     };
+    if old == new {
+        return;
+    }
+
     let field =
-        FieldChange { name: KEY.to_owned(), old: name(&change.old).into(), new: name(&change.new)?.into() };
-    Some(SettingChangeView {
-        key: "cluster".to_owned(),
-        action: SettingAction::Changed,
-        fields: vec![field],
-        secrets: Vec::new(),
-    })
+        FieldChange { name: KEY.to_owned(), old: old.to_string().into(), new: new.to_string().into() };
+    match views.iter_mut().find(|view| view.key == key) {
+        Some(view) => view.fields.insert(0, field),
+        None => views.push(SettingChangeView {
+            key,
+            action: SettingAction::Changed,
+            fields: vec![field],
+            secrets: Vec::new(),
+        }),
+    }
 }

@@ -184,11 +184,10 @@ pub fn describe_audited_changes(changes: &[SettingChange]) -> Vec<SettingChangeV
             (old, None) => (SettingAction::Removed, old),
             (_, new) => (SettingAction::Changed, new),
         };
-        if let Some(view) = migration::describe_switch(change) {
-            return vec![view];
-        }
         let Some(variable @ StoredSetting::Variable { .. }) = setting else {
-            return describe_changes(std::slice::from_ref(change));
+            let mut views = describe_changes(std::slice::from_ref(change));
+            migration::describe_switch(change, &mut views);
+            return views;
         };
         let keys = entries_of(variable).into_keys().map(|key| key.to_string());
         keys.map(|key| SettingChangeView { key, action, fields: Vec::new(), secrets: Vec::new() }).collect()
