@@ -20,7 +20,7 @@ async fn keeping(files: &'static [(&'static str, &'static [u8], &'static [u8])])
         }
         if line == list {
             let entry = |(path, kept, _): &(&str, &[u8], &[u8])| {
-                json!({ "path": path, "size": kept.len(), "sha256": hex::encode(Sha256::digest(kept)) })
+                json!({ "name": "", "path": path, "size": kept.len(), "sha256": hex::encode(Sha256::digest(kept)) })
             };
             return ok(&json!({ "items": files.iter().map(entry).collect::<Vec<_>>(), "next": null }));
         }
@@ -119,7 +119,7 @@ async fn a_download_that_breaks_leaves_nothing() {
         "artifacts" => {
             let (path, kept, _) = BROKEN[0];
             let sha256 = hex::encode(Sha256::digest(kept));
-            ok(&json!({ "items": [{ "path": path, "size": kept.len(), "sha256": sha256 }], "next": null }))
+            ok(&json!({ "items": [{ "name": "", "path": path, "size": kept.len(), "sha256": sha256 }], "next": null }))
         }
         "broken" => stream(b"half", false),
         _ => ok(&run(&[("succeeded", 2)])),

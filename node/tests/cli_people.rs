@@ -152,7 +152,7 @@ async fn workflow_errors_are_shown_line_by_line() {
 #[tokio::test]
 async fn artifacts_of_a_run_are_those_of_all_its_jobs() {
     let page = |paths: &[&str]| {
-        let item = |path: &&str| json!({ "path": path, "size": 1, "sha256": "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881" });
+        let item = |path: &&str| json!({ "name": "", "path": path, "size": 1, "sha256": "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881" });
         ok(&json!({ "items": paths.iter().map(item).collect::<Vec<_>>(), "next": null }))
     };
     let server = StandIn::start(move |line, nth| {

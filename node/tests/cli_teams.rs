@@ -83,7 +83,8 @@ async fn login_waits_for_the_code_and_logout_revokes_the_token() {
     let server = StandIn::start(|line, nth| match (line, nth) {
         ("GET /v1/me", 0) => problem(401, "unauthorized", "unknown token"),
         ("GET /v1/me", _) => ok(&json!({ "name": "ada", "forges": [],
-            "token": { "id": RUN, "name": "laptop", "right": "admin", "created_at": 1, "expires_at": 1000 },
+            "token": { "id": RUN, "name": "laptop", "right": "admin", "created_at": 1, "expires_at": 1000,
+                "ad_hoc": true, "is_browser": false },
             "person": { "id": RUN, "name": "ada", "connection": "lab", "groups": [], "roles": [],
                 "forge_repos": 0, "signed_in_at": 1, "renewed_at": 1 } })),
         ("GET /v1/tokens", _) => problem(403, "forbidden", "this needs the role administrator"),

@@ -2,9 +2,6 @@
 
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 
 use crate::cli_support;
 use crate::openapi_support::Description;
@@ -259,50 +256,5 @@ async fn commands_in_a_checkout_need_no_repository() {
         let said = done.text() + &done.stderr;
         assert!(done.code == code && said.contains(words), "{line}: {} {said}", done.code);
     }
-    project.node.stop().await;
-}
-
-/// Passes on requests without a body, and sends those for verdicts to a path that the node lacks.
-async fn relay_without_verdicts(mut client: TcpStream, node: String) -> std::io::Result<()> {
-    let (mut answers, mut to_node) = TcpStream::connect(node).await?.into_split();
-    let (requests, mut to_client) = client.split();
-    let forward = async {
-        let mut lines = BufReader::new(requests).lines();
-        while let Some(line) = lines.next_line().await? {
-            to_node.write_all((line.replace("/v1/verdicts/", "/v1/unknown/") + "\r\n").as_bytes()).await?;
-        }
-        std::io::Result::Ok(())
-    };
-    tokio::select! {
-        sent = forward => sent,
-        copied = tokio::io::copy(&mut answers, &mut to_client) => copied.map(drop),
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn runs_decide_on_a_node_without_verdicts() {
-    let project =
-        Project::start("on: push\njobs: {a: {runs-on: linux, steps: [run: 'test $GITHUB_RUN_ATTEMPT = 2']}}")
-            .await;
-    let run = project.push("a", "").await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let node = project.node.url("").replace("http://", "");
-    let mut server = JoinSet::new();
-    server.spawn(async move {
-        let mut relays = JoinSet::new();
-        while let Ok((client, _)) = listener.accept().await {
-            relays.spawn(relay_without_verdicts(client, node.clone()));
-        }
-    });
-
-    let mut command = cli_support::command(&[&url], &project.node.token, &["run", "watch"]);
-    command.current_dir(project.clone_repo());
-    let watched = cli_support::finish(command.spawn().unwrap()).await;
-    assert_eq!(watched.code, 1, "{}", watched.stderr);
-    assert_has(&watched.stderr, &["did not succeed: demo#1"]);
-    assert_eq!(project.troupe(&["run", "rerun", id(&run)]).await.code, 0);
-    let watched = cli_support::finish(command.spawn().unwrap()).await;
-    assert_eq!(watched.code, 0, "{}", watched.stderr);
     project.node.stop().await;
 }

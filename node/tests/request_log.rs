@@ -1,4 +1,4 @@
-//! Request ids in answers and in the log, the access log, and targets of release 0.2 in `log.level`.
+//! Request ids in answers and in the log, and the access log.
 
 use fixtures::wait::until;
 use serde_json::Value;
@@ -149,19 +149,18 @@ async fn access_log_is_off_by_default() {
     assert_eq!(node.lines_with("answered a request"), [""; 0]);
 }
 
-/// `node::api` is the API's target in release 0.2. The span must exist although its own target is at warn.
-const OLD_API_TARGET: &str = "level = 'warn,node::api=info'";
+/// The span must exist although its own target is at warn.
+const ONLY_API: &str = "level = 'warn,api=info'";
 
 #[tokio::test]
 async fn text_lines_of_a_request_carry_its_id() {
-    let line = LoggingNode::start(OLD_API_TARGET).await.refusal_line("first").await;
+    let line = LoggingNode::start(ONLY_API).await.refusal_line("first").await;
     assert!(line.contains("request{request_id=first}"), "{line}");
 }
 
 #[tokio::test]
 async fn json_lines_of_a_request_carry_its_id_and_keep_their_keys() {
-    let line =
-        LoggingNode::start(&format!("{OLD_API_TARGET}, format = 'json'")).await.refusal_line("second").await;
+    let line = LoggingNode::start(&format!("{ONLY_API}, format = 'json'")).await.refusal_line("second").await;
     let line: Value = serde_json::from_str(&line).unwrap();
     assert_eq!(line["span"]["request_id"], "second");
     assert!(["timestamp", "level", "target"].iter().all(|key| line[key].is_string()), "{line}");

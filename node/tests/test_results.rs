@@ -138,6 +138,20 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn report_with_an_invalid_byte_warns_and_is_still_complete() {
+    let workflow =
+        WORKFLOW.replace("echo '</testsuite>'", r"printf '<system-out>caf\351.</system-out></testsuite>'");
+    let project = Project::start(&workflow).await;
+    let first = project.push("failing", "a flaky").await;
+    assert_has(&first["annotations"].to_string(), &["any.xml", "invalid bytes"]);
+
+    // The rerun fails too, so only a complete report proves that a test has passed in it.
+    project.finished(project.troupe(&["run", "rerun", id(&first)]).await.text().trim()).await;
+    assert_eq!(failed_tests(&project, &first).await[1]["flaky"], true);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn report_of_an_earlier_step_does_not_hide_the_error_of_the_failed_one() {
     let project = Project::start(
         r#"

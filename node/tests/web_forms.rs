@@ -115,7 +115,6 @@ async fn untouched_form_changes_nothing() {
     let before = stored(node).await;
 
     let of_cluster = [
-        "cluster",
         "pools.*&name=large",
         "workflow_policies.*&name=demo",
         "network.lists.*&name=demo",

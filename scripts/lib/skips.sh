@@ -6,8 +6,6 @@
 
 list_skips() {
     skip_unless is_root "root" \
-        node/tests/docker_folders.rs::files_that_the_image_has_in_its_own_workspace_stay \
-        node/tests/docker_folders.rs::volume_that_the_image_links_into_its_own_workspace_keeps_its_files \
         node/tests/docker_package.rs::container_image_starts_a_working_node \
         node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \
         node/tests/docker_package.rs::release_has_the_binary_the_package_and_the_image_with_checksums \
@@ -36,7 +34,7 @@ list_skips() {
         node/tests/docker_rootless.rs::engine_starts_at_first_use_and_sees_neither_the_node_nor_another_job \
         node/tests/docker_rootless.rs::next_job_gets_the_built_layers_but_another_repository_does_not \
         node/tests/docker_rootless.rs::layers_have_the_scopes_of_caches_and_damage_is_a_miss \
-        node/tests/docker_rootless.rs::rootless_engine_follows_the_links_to_the_workspace_and_the_temporary_folder \
+        node/tests/docker_rootless.rs::rootless_engine_sees_a_folder_that_the_job_has_named_workspace \
         node/tests/docker_rootless.rs::rootless_engine_sees_the_folders_and_services_of_its_job
     skip_unless has_buildkit "an image of BuildKit with the tag troupe/buildkit:local" \
         node/tests/docker_rootless/builders.rs::real_buildkit_keeps_layers_and_cache_mounts

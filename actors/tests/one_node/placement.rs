@@ -33,7 +33,7 @@ impl Node {
     }
 
     fn new() -> Self {
-        Self::of_release(Release::OLDEST_SUPPORTED)
+        Self::of_release(Release::current())
     }
 
     fn parts(&self, boot: u64) -> ActorDependencies {

@@ -170,7 +170,10 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
             .await;
     assert_eq!(world.drained("chat").await.dropped, 0);
     let all = received(&chat, 2);
-    assert_eq!((&all[0].id, &all[0].body, all.len()), (&all[1].id, &all[1].body, 2));
+    assert_eq!((&all[0].id, all.len()), (&all[1].id, 2));
+    // Only the cause comes from the run, which is gone.
+    let without_cause = all[0].body.replace(r#""step 1 (Run exit 1) exited with 1""#, "null");
+    assert_eq!(without_cause, all[1].body);
     world.node.handle.shutdown().await;
 }
 

@@ -159,9 +159,12 @@ pub struct OneCopy {
 }
 
 impl OneCopy {
-    /// An empty cluster of the oldest supported release.
+    /// An empty cluster of the current release.
     pub fn led_by(node: NodeId) -> Arc<Self> {
-        Self::of_release(node, Release::OLDEST_SUPPORTED)
+        let copy = Self::of_release(node, Release::current());
+        // The first agreement of a real cluster does this.
+        Arc::make_mut(&mut copy.state.lock().unwrap()).migrate_defaults(domain::Fence(0));
+        copy
     }
 
     pub fn of_release(node: NodeId, release: Release) -> Arc<Self> {

@@ -5,7 +5,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::shell::{Shell, assert_has};
-use crate::cli_support::{JOB, RUN, StandIn, command, finish, ok, problem, troupe};
+use crate::cli_support::{JOB, RUN, StandIn, command, finish, ok, troupe};
 
 const WORKFLOW: &str = "
 on:
@@ -125,17 +125,12 @@ async fn watch_follows_all_runs_of_the_checkout() {
 
 #[tokio::test]
 async fn full_ids_need_no_search() {
-    let old = StandIn::start(|line, _| match line.starts_with("POST") {
-        true => ok(&json!({})),
-        false => problem(400, "invalid", "id: unknown parameter"),
-    })
-    .await;
+    let server = StandIn::start(|_, _| ok(&json!({}))).await;
     let elsewhere = format!("http://127.0.0.1:1/runs/{RUN}");
     for args in [["run", "pause", RUN], ["run", "resume", &elsewhere], ["job", "reject", JOB]] {
-        assert_eq!(old.troupe(&args).await.code, 0);
+        assert_eq!(server.troupe(&args).await.code, 0);
     }
-    assert_eq!(old.asked("").len(), 3);
-    assert_has(&old.troupe(&["run", "pause", "01j"]).await.stderr, &["use a full id"]);
+    assert_eq!(server.asked("").len(), 3);
 }
 
 #[tokio::test]

@@ -116,7 +116,7 @@ async fn top_does_not_show_a_leader_that_its_node_only_remembers() {
         if line.contains("/v1/queue") {
             return ok(&json!({
                 "queued": 0, "aging_seconds": 1, "preemptions_per_hour": 0, "recent_preemptions": 0,
-                "scopes": [], "next": [],
+                "scopes": [], "next": [], "hidden_weight": 0, "hidden_usage": 0,
             }));
         }
         let leader =

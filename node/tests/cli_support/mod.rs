@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::process::{Output, Stdio};
 use std::sync::{Arc, Mutex};
 
+use api::dto::RequirementsView;
 use fixtures::wait::saw;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -183,7 +184,8 @@ pub fn run(jobs: &[(&str, u16)]) -> Value {
             json!({ "id": format!("{RUN}.{index}"), "key": format!("job-{index}"), "attempts": attempts,
                 "state": if ended { "finished" } else { what }, "outcome": ended.then_some(what),
                 "node": null, "cancel_requested": false, "priority": 0, "labels": [], "queued_at": 1,
-                "placed_at": null, "started_at": null, "finished_at": null })
+                "placed_at": null, "started_at": null, "finished_at": null, "name": format!("job-{index}"),
+                "needs": [], "may_fail": false, "devices": {}, "requirements": RequirementsView::default() })
         })
         .collect();
     let ended = jobs.iter().all(|job| !job["outcome"].is_null());
@@ -191,7 +193,8 @@ pub fn run(jobs: &[(&str, u16)]) -> Value {
     json!({ "id": RUN, "number": 1, "repo": null, "name": "x", "path": "", "event": "ad_hoc", "git_ref": "",
         "commit": "", "title": "", "sender": "", "delivery": null, "rerun_of": null, "error": null,
         "outcome": ended.then_some(if good { "succeeded" } else { "failed" }),
-        "created_at": 1, "finished_at": null, "jobs": jobs })
+        "created_at": 1, "finished_at": null, "jobs": jobs, "shadow": false, "cancel_requested": false,
+        "failing": false, "needs_approval": false, "needs_review": false })
 }
 
 /// A stream of a run's states.
@@ -204,5 +207,5 @@ pub fn run_events(runs: &[Value]) -> Vec<u8> {
 pub fn attempt(number: u16, outcome: Option<&str>, log_bytes: u64) -> Value {
     json!({ "id": format!("{JOB}/{number}"), "node": "0000000000000001", "fence": 1, "placed_at": 1,
         "started_at": 1, "finished_at": null, "outcome": outcome, "reason": "the node went away", "steps": [],
-        "artifacts": [], "log_bytes": log_bytes })
+        "artifacts": [], "artifacts_incomplete": false, "log_bytes": log_bytes })
 }

@@ -1,6 +1,7 @@
 //! Lets the leader commit what the members agree on: the release that they all support, and the values of
 //! cluster-wide settings.
 
+use cluster_state::replay::DefaultsChange;
 use common::tasks::Task;
 use domain::{Capability, NodeId, Reply};
 use state_machine::{AdoptSettings, Command, Entry, RaiseRelease};
@@ -27,7 +28,7 @@ impl Members {
             tracing::info!(%to, "raised the release");
             // `state` is from before the command. Logging in `apply` would repeat the lines at each start.
             for change in state.defaults_to_migrate().iter().filter(|_| to.has(Capability::OneBehaviour)) {
-                tracing::warn!(repo = change.subject(), %change, "defaults have changed");
+                tracing::warn!(repo = change.subject(), %change, "defaults have changed. {}", DefaultsChange::ADVICE);
             }
         }
     }

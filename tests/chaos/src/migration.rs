@@ -131,7 +131,7 @@ pub async fn recorded(node: &Node) -> Vec<String> {
 
     // Each sentence begins with the names of those that have changed alike.
     let sentences = records.iter().flat_map(|record| record["target"].as_str().unwrap().split(". "));
-    let lists = sentences.map(|sentence| sentence.split_once(" had the defaults of ").unwrap().0);
+    let lists = sentences.filter_map(|sentence| Some(sentence.split_once(" had the defaults of ")?.0));
     let mut names = Vec::from_iter(lists.flat_map(|list| list.split(", ")).map(str::to_owned));
     names.sort();
     names

@@ -140,7 +140,7 @@ impl Hub {
         if state.peer_of(worker.id) != Some(self.id()) {
             return Err(io::Error::other("the worker is recorded at another peer, or was removed"));
         }
-        // A replaced process must see no further job. A session from before release 0.4 has made no claim yet.
+        // A replaced process must see no further job.
         let claim = boot.and_then(|boot| state.claim_of(worker.id, boot));
         if claim.is_some_and(|claim| claim.earlier_boot != boot) {
             return Err(io::Error::other("the worker is not recorded with this process"));

@@ -15,8 +15,21 @@ use crate::text::shorten;
 const START_BYTES: u64 = 1024;
 const BUFFER_BYTES: usize = 8 << 10;
 const MAX_LABEL_CHARS: usize = 40;
-/// The library reads these as windows-1252, which has a letter for every byte and so would hide a wrong declaration.
-const ASCII_LABELS: [&str; 3] = ["ascii", "us-ascii", "ansi_x3.4-1968"];
+/// Labels that the library lacks or reads otherwise, each with the label to use instead.
+const ALIASES: [(&str, &str); 10] = [
+    // The library reads these as windows-1252, which has a letter for every byte and so would hide a wrong declaration.
+    ("ascii", "utf-8"),
+    ("us-ascii", "utf-8"),
+    ("ansi_x3.4-1968", "utf-8"),
+    // Python writes the names of its codecs into declarations.
+    ("utf_8", "utf-8"),
+    ("latin-1", "latin1"),
+    ("latin_1", "latin1"),
+    ("cp932", "shift_jis"),
+    ("cp936", "gbk"),
+    ("cp949", "euc-kr"),
+    ("cp950", "big5"),
+];
 /// The library would take the first one for the mark of UTF-16.
 const UTF_32_MARKS: [&[u8]; 2] = [b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
 
@@ -51,9 +64,8 @@ fn choose_encoding(start: &[u8], declared: Option<&str>) -> Result<&'static Enco
     }
 
     let Some(label) = declared else { return Ok(UTF_8) };
-    if ASCII_LABELS.iter().any(|ascii| ascii.eq_ignore_ascii_case(label.trim())) {
-        return Ok(UTF_8);
-    }
+    let alias = ALIASES.iter().find(|(name, _)| name.eq_ignore_ascii_case(label.trim()));
+    let label = alias.map_or(label, |(_, standard)| standard);
     let Some(encoding) = Encoding::for_label_no_replacement(label.as_bytes()) else {
         return Err(EncodingError::Unsupported { label: shorten(label, MAX_LABEL_CHARS) });
     };
@@ -61,6 +73,18 @@ fn choose_encoding(start: &[u8], declared: Option<&str>) -> Result<&'static Enco
     // .NET declares UTF-16 in text that it then saves as UTF-8. A declaration in bytes of ASCII cannot be UTF-16.
     let is_declared_in_ascii = !start.iter().take(2).any(|byte| *byte == 0);
     Ok(if is_declared_in_ascii { encoding.output_encoding() } else { encoding })
+}
+
+/// The encoding from which a text was decoded.
+#[derive(Debug, Clone, Copy)]
+pub struct SourceEncoding(&'static Encoding);
+
+impl SourceEncoding {
+    /// Returns what a decoded text would say, had its bytes been read as UTF-8.
+    #[must_use]
+    pub fn read_as_utf8(self, text: &str) -> String {
+        UTF_8.decode_without_bom_handling(&self.0.encode(text).0).0.into_owned()
+    }
 }
 
 /// Decodes a stream to UTF-8, in constant memory.
@@ -94,6 +118,11 @@ impl<R: BufRead> TextReader<R> {
             has_ended: false,
             error,
         })
+    }
+
+    #[must_use]
+    pub fn encoding(&self) -> SourceEncoding {
+        SourceEncoding(self.decoder.encoding())
     }
 
     /// Returns why the text that was read so far may lack letters.

@@ -76,6 +76,10 @@ impl Entry {
             if !matches!(entry.kind, LONG_NAME | LONG_TARGET | PAX | GLOBAL_PAX) {
                 let extend = |(kind, content): (u8, Vec<u8>)| entry.extend(kind, &content);
                 extensions.into_iter().try_for_each(extend).ok_or_else(invalid)?;
+                // Links, devices, directories and FIFOs have no content, whatever their size says.
+                if (b'1'..=FIFO).contains(&entry.kind) {
+                    entry.size = 0;
+                }
                 return Ok(Some(entry));
             }
             if entry.size > MAX_EXTENSION_BYTES {
@@ -139,6 +143,8 @@ impl Entry {
             let value = parts.next()?;
             let number = || str::from_utf8(value).ok()?.split('.').next()?.parse::<u64>().ok();
             match key {
+                // An empty value undoes an earlier record, so the header's own field holds.
+                _ if value.is_empty() && !key.starts_with(ATTRIBUTE_PREFIX) => {}
                 b"path" => self.path = decode_path(value),
                 b"linkpath" => self.target = decode_path(value),
                 b"size" => self.size = number()?,

@@ -6,7 +6,7 @@ mod text;
 use std::fmt;
 use std::io::{self, BufRead};
 
-use common::encoding::{EncodingError, TextReader};
+use common::encoding::{EncodingError, SourceEncoding, TextReader};
 use common::text::{one_line, shorten};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
@@ -68,6 +68,18 @@ impl std::error::Error for ReportError {}
 /// Hides the secrets in a text. It gets each text before that is shortened, so that no part of a secret is left over.
 pub type Mask<'a> = &'a dyn Fn(&str) -> String;
 
+/// A report may declare another encoding and still hold UTF-8. A secret in it is then garbled, but easy to read.
+fn mask_both_readings(text: &str, encoding: SourceEncoding, mask: Mask<'_>) -> String {
+    let masked = mask(text);
+    if masked.is_ascii() {
+        return masked;
+    }
+
+    let other = encoding.read_as_utf8(&masked);
+    let other_masked = mask(&other);
+    if other_masked == other { masked } else { other_masked }
+}
+
 /// Calls `take` for each test, in the order of the report. Of a damaged report, it gets the tests before the damage.
 ///
 /// The longest single text or tag determines the memory that is needed.
@@ -77,6 +89,9 @@ pub fn read_junit(
     take: impl FnMut(TestCase),
 ) -> Result<(), ReportError> {
     let input = TextReader::new(input, text::declared_encoding).map_err(|error| damaged(0, error))?;
+    let encoding = input.encoding();
+    let mask: Mask<'_> = &|text| mask_both_readings(text, encoding, mask);
+
     let mut reader = Reader::from_reader(input);
     reader.config_mut().expand_empty_elements = true;
     reader.config_mut().allow_dangling_amp = true;

@@ -148,6 +148,8 @@ fn declared_encoding_is_followed() {
         ("Shift_JIS", &b"\x83\x65\x83\x58\x83\x67\x95\x5c\x83\x5d"[..], "テスト表ゾ"),
         ("windows-1251", b"\xf2\xe5\xf1\xf2", "тест"),
         ("iso-8859-1", b"caf\xe9", "café"),
+        ("latin-1", b"caf\xe9", "café"),
+        ("cp932", b"\x83\x65", "テ"),
         ("GBK", b"\xb2\xe2\xca\xd4", "测试"),
         ("ISO-2022-JP", b"\x1b$B%F%9%H\x1b(B", "テスト"),
         ("US-ASCII", "café".as_bytes(), "café"),
@@ -193,6 +195,20 @@ fn unreadable_letters_are_reported_and_lose_no_test() {
         assert_eq!(cases[0].name, "caf\u{fffd}", "{cause}");
         assert!(has_suite(&report), "{cause}");
     }
+}
+
+#[test]
+fn secret_in_utf8_is_masked_although_another_encoding_is_declared() {
+    let report = declaring("ISO-8859-1", "pässword".as_bytes());
+    let mut names = Vec::new();
+    read_junit(&report[..], &|text| text.replace("pässword", "***"), |case| names.push(case.name)).unwrap();
+    assert_eq!(names, ["***", "next"]);
+}
+
+#[test]
+fn invalid_byte_before_a_bracket_deletes_no_text() {
+    let (cases, _) = read(declaring("UTF-8", b"caf\xe9[a]"));
+    assert_eq!(cases[0].name, "caf\u{fffd}[a]");
 }
 
 #[test]

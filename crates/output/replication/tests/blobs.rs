@@ -241,7 +241,6 @@ async fn bucket_of_another_cluster_is_left_alone_and_nodes_take_the_copies() {
 async fn damaged_object_is_replaced_or_counts_as_lost_until_it_is_put_back() {
     let bucket = Bucket::in_memory();
     let cluster = Cluster::with(1, |parts| parts.bucket = Some(bucket.clone()));
-    cluster.upgrade_to_current_release();
     let (blob, _) = produce(&cluster).await;
     let node = cluster.node(1);
     let name = format!("blobs/{}", hex::encode(blob.digest));

@@ -182,7 +182,7 @@ async fn copy_replaces_an_original_that_has_less() {
 async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
     // No value is adopted, so each node uses its own.
     let cluster = Cluster::of_first_release(3, |_| {});
-    cluster.apply(state_machine::RaiseRelease { to: domain::Release::THIRD });
+    cluster.apply(state_machine::RaiseRelease { to: domain::Release::current() });
     cluster.start(1, |parts| parts.replicas = 1);
     let _others = keep(&cluster, &[2, 3]);
     let mut job = Job::start(&cluster);

@@ -157,7 +157,7 @@ pub struct VerifiedFacts {
     pub workflow_commit: SinceFormat<5, String>,
     /// Whether all files of an action named with `$/` come from the commit. False only in runs from before release 0.7.
     pub has_committed_actions: SinceFormat<5, bool>,
-    /// Whether `secrets.GITEA_TOKEN` and similar names hold the job's token. False only in such runs.
+    /// Whether `secrets.GITEA_TOKEN` and similar names hold the job's token. Only nodes of 0.6 read it.
     pub has_token_aliases: SinceFormat<5, bool>,
     /// Whether the repository was private then, both here and in its forge. None if that was not known.
     pub is_private: SinceFormat<5, Option<bool>>,

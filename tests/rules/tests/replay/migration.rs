@@ -392,11 +392,11 @@ fn audit_record_says_what_has_changed_for_which_repository() {
     assert_eq!(&*record.actor.name, "upgrade");
 
     let options = "held_senders=[\"Copilot\",\"copilot-swe-agent[bot]\",\"anthropic-code-agent[bot]\",\
-                   \"openai-code-agent[bot]\"], approve_public_targets=true";
+                   \"openai-code-agent[bot]\"] approve_public_targets=true";
     for part in [
-        format!("o/r had the defaults of 0.4, combined_status=true, {options}, containers have"),
-        format!("o/r2, o/r3 had the defaults of 0.5, {options}, a job fails"),
-        "the cluster had the defaults of 0.4, containers have".to_owned(),
+        format!("o/r had the defaults of 0.4; now combined_status=true {options}. "),
+        format!("o/r2, o/r3 had the defaults of 0.5; now {options}. "),
+        "the cluster had the defaults of 0.4. ".to_owned(),
     ] {
         assert!(record.target.contains(&part), "{part:?} is not in {:?}", record.target);
     }
@@ -477,6 +477,20 @@ fn worker_that_has_stayed_behind_gets_jobs_only_from_the_sixth_release_on() {
         cluster.place_all();
         assert_eq!(cluster.state.held_jobs(NodeId(2)).count(), jobs, "{release}");
     }
+}
+
+#[test]
+fn edit_before_the_agreement_turns_no_old_default_into_a_choice() {
+    let mut cluster = Cluster::in_edition(Preset::V0_6);
+    cluster.done(SwitchPreset { to: Preset::V0_5, includes_cluster: false, repos: vec![REPO] });
+    let before = cluster.repo().clone();
+
+    let mut edited =
+        cluster.state.new_repo(before.name.clone(), before.clone_url.clone(), Sealed([1].into()));
+    options::inherit(&mut edited, &before, true);
+    cluster.reply(state_machine::PutRepo::from_record(REPO, edited).into());
+
+    assert_eq!(options_of(&migrated(cluster), REPO)["approve_public_targets"], true);
 }
 
 #[test]

@@ -314,10 +314,14 @@ pub fn github(facts: &JobFacts<'_>) -> Object {
 pub fn runner(facts: &JobFacts<'_>) -> Object {
     let mut runner = Object::default();
     let parent = facts.workspace.rsplit_once(['/', '\\']).map_or("", |(parent, _)| parent);
+    let name = match facts.repo {
+        Some(_) => crate::run_api::runner_name(facts.node, facts.attempt.job),
+        None => facts.node.to_owned(),
+    };
     for (name, value) in [
         ("arch", github_architecture(facts.platform.architecture)),
         ("environment", "self-hosted"),
-        ("name", &crate::run_api::runner_name(facts.node, facts.attempt.job)),
+        ("name", &name),
         ("os", facts.platform.system.name()),
         ("temp", facts.temp),
         ("tool_cache", facts.platform.tool_cache),

@@ -47,7 +47,7 @@ pub(crate) fn put_command(
 
     let same_source =
         before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
-    let mut repo = api.store.state_without_old_runs().new_repo(name.clone(), url.redacted(), webhook_secret);
+    let mut repo = api.queries(None).new_repo(name.clone(), url.redacted(), webhook_secret);
     repo.access = ForgeAccess { clone, status };
     *repo.poll_seconds = poll_seconds;
     if let Some(known) = same_source {

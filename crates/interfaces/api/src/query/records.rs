@@ -19,6 +19,16 @@ impl Queries {
         self.state.now
     }
 
+    /// Creates a record in which every option has its default.
+    pub(crate) fn new_repo(
+        &self,
+        name: domain::RepoName,
+        clone_url: String,
+        webhook_secret: domain::Sealed,
+    ) -> domain::Repo {
+        self.state.new_repo(name, clone_url, webhook_secret)
+    }
+
     pub fn release(&self) -> Release {
         self.state.release
     }

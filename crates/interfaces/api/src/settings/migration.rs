@@ -70,7 +70,8 @@ pub(super) fn migrate_file(
 
     let mut warnings = Vec::new();
     if is_old {
-        warnings.push(format!("the key {KEY} is obsolete; export the settings again, and use that file"));
+        warnings
+            .push(format!("the key {KEY} is obsolete; once the cluster runs 0.7, export the settings again"));
     }
     if !ignored.is_empty() {
         ignored.sort_unstable();
@@ -101,7 +102,9 @@ impl Edition {
         let mut dropped = Vec::new();
         for (option, since) in REPLACED_DEFAULTS {
             let is_off = table.get(option).is_some_and(|value| *value == false || *value == json!([]));
-            if is_off && self.is_before(since) {
+            // Only a connection brings protected branches, so the migration has left the list of others alone.
+            let is_replaced = option != PROTECTED_REFS.row.key() || has_connection(table);
+            if is_off && is_replaced && self.is_before(since) {
                 table.remove(option);
                 dropped.push(option);
             }
@@ -113,7 +116,7 @@ impl Edition {
         for (option, kept) in &self.kept_options {
             set_if_unset(table, option, kept);
         }
-        if self.is_before(FORGE_PROTECTS_SINCE) && table.get("connection").is_some_and(Value::is_string) {
+        if self.is_before(FORGE_PROTECTS_SINCE) && has_connection(table) {
             set_if_unset(table, PROTECTED_REFS.row.key(), &json!([NO_BRANCH]));
         }
     }
@@ -133,6 +136,10 @@ impl Edition {
             }
         }
     }
+}
+
+fn has_connection(table: &Values) -> bool {
+    table.get("connection").is_some_and(Value::is_string)
 }
 
 fn set_if_unset(table: &mut Values, option: &str, value: &Value) {

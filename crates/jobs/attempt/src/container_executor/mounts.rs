@@ -42,10 +42,15 @@ pub(super) fn temp(machine: &ContainerMachine) -> Mount {
 /// Returns the mounts of an engine's container through which the node takes back what the job's containers write.
 pub(super) fn for_reclaiming(directories: &AttemptDirectory) -> [Mount; 3] {
     [
-        Mount::writable(directories.workspace.clone(), WORKSPACE_MOUNT),
+        Mount::writable(directories.workspace.clone(), workspace_for_reclaiming(directories)),
         Mount::writable(directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT),
         Mount::writable(directories.temp.clone(), TEMP_MOUNT),
     ]
+}
+
+/// An attempt that release 0.6 has prepared may have an engine of either release, so both use the same path for it.
+pub(super) fn workspace_for_reclaiming(directories: &AttemptDirectory) -> &'static str {
+    if directories.has_second_paths() { WORKSPACE } else { WORKSPACE_MOUNT }
 }
 
 pub(super) fn docker_socket(directories: &AttemptDirectory) -> Mount {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use common::tasks::Task;
 use containers::{ContainerId, ContainerRole, ListedContainer, ListedState};
 use domain::{AttemptId, Fence};
-use job_context::contexts::environment::WORKSPACE;
 
 use super::ContainerExecutor;
-use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT, WORKSPACE_MOUNT, WORKSPACE_PARENT_MOUNT};
+use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::error::EXECUTOR_RETRY_DELAY;
 
 impl ContainerExecutor {
@@ -111,7 +110,7 @@ impl ContainerExecutor {
     pub(super) async fn reclaim_engine_files(&self, attempt: AttemptId, engine: &ContainerId) {
         let Some(sidecars) = self.engine.sidecars() else { return };
         let directories = AttemptDirectory::new(self.node.attempt_directory(attempt));
-        let workspace = if directories.has_second_paths() { WORKSPACE } else { WORKSPACE_MOUNT };
+        let workspace = super::mounts::workspace_for_reclaiming(&directories);
 
         if let Err(error) =
             sidecars.reclaim_ownership(engine, &[workspace, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await

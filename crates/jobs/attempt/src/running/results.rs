@@ -46,11 +46,12 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     let outputs = end.map(|end| end.outputs.clone()).unwrap_or_default();
     let has_tests = running.has_files && outcome != Outcome::Lost && !running.inputs.is_builder;
-    let (mut tally, warnings) =
+    let test_results::Reports { mut tally, gaps, flaws } =
         if has_tests { test_results::read_reports(&mut running, outcome).await } else { Default::default() };
-    let lacks_reports = !warnings.is_empty();
+    let lacks_reports = !gaps.is_empty();
     has_other_trouble |= lacks_reports;
-    let mut warnings = Vec::from_iter(warnings.iter().map(|warning| (0, running.log.masked(warning))));
+    let mut warnings =
+        Vec::from_iter(gaps.iter().chain(&flaws).map(|warning| (0, running.log.masked(warning))));
     if outcome == Outcome::Failed
         && let Some(remedy) = write_remedy(&mut running).await
     {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use common::encoding::EncodingError;
 use diagnosis::junit::{Mask, read_junit};
 use domain::{Artifact, AttemptId, Blob, JobSpec, Outcome, StepResult, TEST_RESULTS, TestResults, Timestamp};
 use git::{Listing, TrackedKind};
@@ -40,21 +41,34 @@ enum ReportsError {
     Panic(#[from] tokio::task::JoinError),
 }
 
-/// Reads the reports in the workspace. Also returns warnings, because a report never fails its job.
-pub(super) async fn read_reports(running: &mut RunningAttempt, outcome: Outcome) -> (Tally, Vec<String>) {
+/// What a job's reports say. A report never fails its job, so faults are only warnings.
+#[derive(Default)]
+pub(super) struct Reports {
+    pub tally: Tally,
+    /// Warnings that tests may be missing from the tally.
+    pub gaps: Vec<String>,
+    /// Warnings about reports whose tests have all been counted.
+    pub flaws: Vec<String>,
+}
+
+/// Reads the reports in the workspace.
+pub(super) async fn read_reports(running: &mut RunningAttempt, outcome: Outcome) -> Reports {
     let steps = running.log.driver().into_iter().flat_map(|driver| driver.progress.steps.iter());
     let Some(start) = steps.map(|step| step.started_at).filter(|at| at.0 > 0).min() else {
         return Default::default();
     };
     let read = read_selected(running, start, outcome).await;
-    read.unwrap_or_else(|why| (Tally::default(), vec![format!("cannot read the test reports: {why}")]))
+    read.unwrap_or_else(|why| Reports {
+        gaps: vec![format!("cannot read the test reports: {why}")],
+        ..Reports::default()
+    })
 }
 
 async fn read_selected(
     running: &mut RunningAttempt,
     start: Timestamp,
     outcome: Outcome,
-) -> Result<(Tally, Vec<String>), ReportsError> {
+) -> Result<Reports, ReportsError> {
     let files = Arc::clone(&running.files);
     let workspace = running.inputs.workspace.clone();
     let (is_named, FoundReports { paths, is_cut }) = match running.inputs.spec.test_reports.0.clone() {
@@ -65,7 +79,7 @@ async fn read_selected(
     let may_lack_reports = is_cut && (outcome.is_failure() || !paths.is_empty());
     let cut_warning = may_lack_reports.then(|| CUT_SEARCH.to_owned());
     if paths.is_empty() {
-        return Ok((Tally::default(), Vec::from_iter(cut_warning)));
+        return Ok(Reports { gaps: Vec::from_iter(cut_warning), ..Reports::default() });
     }
 
     let read = running.log.with_mask(move |mask| {
@@ -74,13 +88,13 @@ async fn read_selected(
         } else {
             Selection::from_paths(files.open_new_reports(&workspace, start)?.0, paths, LIMITS)
         }?;
-        let (tally, mut warnings) = tally(&reports, is_named, mask);
-        warnings.extend(cut_warning);
+        let mut read = tally(&reports, is_named, mask);
+        read.gaps.extend(cut_warning);
         // A job that has failed may not have come as far as its tests.
         if is_named && reports.is_empty() && outcome == Outcome::Succeeded {
-            warnings.push("no file matches x-troupe.test-reports".to_owned());
+            read.gaps.push("no file matches x-troupe.test-reports".to_owned());
         }
-        Ok((tally, warnings))
+        Ok(read)
     });
     read.await?.map_err(|error| match error {
         ReportsError::Files(Error::LimitExceeded { .. }) => ReportsError::TooLarge,
@@ -116,9 +130,10 @@ fn is_test_data(path: &str, tracked: &Listing) -> bool {
     tails.any(|tail| tracked.contains_key(tail) || tail.ancestors().any(is_submodule))
 }
 
-fn tally(reports: &Selection, is_named: bool, mask: Mask<'_>) -> (Tally, Vec<String>) {
+fn tally(reports: &Selection, is_named: bool, mask: Mask<'_>) -> Reports {
     let mut tally = Tally::default();
-    let mut warnings = reports.warnings.clone();
+    let mut gaps = reports.warnings.clone();
+    let mut flaws = Vec::new();
     // A pattern may name a directory, in which runners leave other files, too.
     let is_report =
         |path: &str| Path::new(path).extension().is_some_and(|end| end.eq_ignore_ascii_case("xml"));
@@ -132,17 +147,22 @@ fn tally(reports: &Selection, is_named: bool, mask: Mask<'_>) -> (Tally, Vec<Str
                 match read_junit(BufReader::new(file), mask, |case| tally.add(case, written_at)) {
                     Ok(()) => continue,
                     Err(diagnosis::ReportError::NotJunit) if !is_named => continue,
+                    Err(error @ diagnosis::ReportError::Encoding(EncodingError::InvalidBytes { .. })) => {
+                        flaws.push(format!("in the test report {path:?}: {error}"));
+                        continue;
+                    }
                     Err(error) => error.to_string(),
                 }
             }
         };
-        warnings.push(format!("cannot read the test report {path:?}: {why}"));
+        gaps.push(format!("cannot read the test report {path:?}: {why}"));
     }
-    if warnings.len() > MAX_WARNINGS {
-        let more = warnings.split_off(MAX_WARNINGS).len();
-        warnings.push(format!("cannot read {more} more test reports"));
+    if gaps.len() > MAX_WARNINGS {
+        let more = gaps.split_off(MAX_WARNINGS).len();
+        gaps.push(format!("cannot read {more} more test reports"));
     }
-    (tally, warnings)
+    flaws.truncate(MAX_WARNINGS);
+    Reports { tally, gaps, flaws }
 }
 
 /// Returns the latest time at which a file can have been written.

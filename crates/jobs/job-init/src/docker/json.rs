@@ -1,7 +1,7 @@
 //! Reads and changes the JSON objects of Docker's API.
 //!
-//! The daemon ignores the case of names, and takes the last of several that match. A map would lose that order. Values
-//! stay text, so whatever is not replaced passes unchanged.
+//! The daemon ignores the case of names, and reads several that match in their order, which a map would lose. Clients
+//! send each name once, so the last one counts here. Values stay text, so whatever is not replaced passes unchanged.
 
 use std::fmt;
 

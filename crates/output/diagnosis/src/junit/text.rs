@@ -7,7 +7,7 @@ use quick_xml::events::Event;
 /// Of a long text, this many bytes are kept from its start, and at least as many from its end.
 const KEPT_BYTES: usize = 16 << 10;
 /// XML forbids the escape character, so pytest, Surefire, RSpec and others write these in its place.
-const ESCAPE_SPELLINGS: [&str; 5] = ["#x1B[", "&#27;[", "&amp#27;[", "\\e[", "\u{fffd}["];
+const ESCAPE_SPELLINGS: [&str; 4] = ["#x1B[", "&#27;[", "&amp#27;[", "\\e["];
 
 /// The start and the end of a text. Some runners begin with the error, and others end with it.
 #[derive(Default)]
@@ -73,10 +73,26 @@ fn plain(text: &str) -> String {
     let mut text = text.to_owned();
     if text.contains('[') {
         text = ESCAPE_SPELLINGS.iter().fold(text, |text, spelling| text.replace(spelling, "\x1b["));
+        text = without_replaced_colours(&text);
     }
     let mut text = String::from_utf8_lossy(&common::ansi::strip(text.as_bytes())).into_owned();
     text.retain(|c| !c.is_control() || matches!(c, '\t' | '\n'));
     text
+}
+
+/// Some tools write U+FFFD for the escape character. It also stands for an invalid byte, so only colours are removed.
+fn without_replaced_colours(text: &str) -> String {
+    const START: &str = "\u{fffd}[";
+    let mut parts = text.split(START);
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        match part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m') {
+            Some(rest) => kept.push_str(rest),
+            None => kept.extend([START, part]),
+        }
+    }
+    kept
 }
 
 /// Returns the encoding that the XML declaration at the start of a report names.

@@ -63,12 +63,8 @@ impl Cluster {
     }
 
     pub fn upgrade(&self) {
-        self.apply(RaiseRelease { to: Release::THIRD });
+        self.apply(RaiseRelease { to: Release::current() });
         self.adopt_replicas_of(1);
-    }
-
-    pub fn upgrade_to_current_release(&self) {
-        Arc::make_mut(&mut self.shared.state.lock().unwrap()).release = Release::current();
     }
 
     /// Makes a node's `storage.replicas` the cluster's, as if all voters had it.
@@ -109,7 +105,7 @@ impl Cluster {
                 resources: Resources { cpu_millis: 1 << 20, memory_mib: 1 << 20 },
                 slots: 99,
             },
-            version: "0.3.0".to_owned(),
+            version: Release::current().to_string(),
         }));
         if !self.state().settings.is_empty() {
             self.adopt_replicas_of(n);

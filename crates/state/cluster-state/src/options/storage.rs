@@ -13,8 +13,10 @@ impl ClusterState {
     /// Creates the record of a new repository, in which every option has its default.
     #[must_use]
     pub fn new_repo(&self, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Repo {
+        // `PutRepo` keeps the preset of a repository of that name, and its options are stored relative to it.
+        let preset = self.find_repo(&name).map_or(self.preset(), |(_, known)| known.preset());
         let mut repo = Repo::new(name, clone_url, webhook_secret);
-        *repo.recorded_defaults = Some(self.preset());
+        *repo.recorded_defaults = Some(preset);
         replay::write_defaults(&mut repo, self.preset());
         repo
     }

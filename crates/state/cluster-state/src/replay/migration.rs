@@ -17,33 +17,23 @@ static KEPT: [&Row; 3] = [&ROOTLESS_DOCKER.row, &REUSE_SETUP.row, &SHARES_STATUS
 /// Matches no branch, because no part of a ref may begin with a dot.
 const NO_BRANCH: &str = "refs/heads/.none";
 
-/// What each edition has changed besides options. The changelog has the whole list.
-const BEHAVIOURS: [(Preset, &str); 4] = [
-    (Preset::V0_3, "jobs get a fair size, dispatches take the default branch, unused volumes may be evicted"),
-    (
-        Preset::V0_4,
-        "jobs run as runner in the runner image and get the forge's token and the node's proxy, lost deployments are \
-         not retried, members' forks need no approval, reviewers must be known, history is kept longer and backed up",
-    ),
-    (
-        Preset::V0_5,
-        "containers have Docker's usual rights and GitHub's paths, permissions limit reads, forks reach no private \
-         address, many tags wait for approval, runs take turns",
-    ),
-    (Preset::V0_6, "a job fails if its environment's name is empty, `container:` has GitHub's home"),
-];
-
 /// What the migration changes for one repository, or for the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DefaultsChange {
     /// None for the cluster, whose defaults hold for new repositories and ad hoc jobs.
     pub repo: Option<RepoName>,
     pub from: Preset,
-    /// The options whose value changes, or becomes a choice so that it stays.
-    pub options: Vec<(&'static str, Value)>,
+    /// The options that get another value.
+    pub changed: Vec<(&'static str, Value)>,
+    /// The options that become a choice, so that their effect stays.
+    pub kept: Vec<(&'static str, Value)>,
 }
 
 impl DefaultsChange {
+    /// Most of what changes has no option.
+    pub const ADVICE: &str =
+        "Jobs behave differently too: see \"Defaults that change\" in the changelog of 0.7";
+
     #[must_use]
     pub fn subject(&self) -> &str {
         self.repo.as_ref().map_or("the cluster", RepoName::as_str)
@@ -53,12 +43,11 @@ impl DefaultsChange {
 impl fmt::Display for DefaultsChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "had the defaults of {}", self.from)?;
-        for (key, value) in &self.options {
-            write!(f, ", {key}={value}")?;
-        }
-
-        for (_, behaviour) in BEHAVIOURS.iter().filter(|(preset, _)| *preset > self.from) {
-            write!(f, ", {behaviour}")?;
+        for (label, options) in [("now", &self.changed), ("kept", &self.kept)] {
+            let values: Vec<_> = options.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            if !values.is_empty() {
+                write!(f, "; {label} {}", values.join(" "))?;
+            }
         }
         Ok(())
     }
@@ -90,14 +79,28 @@ impl ClusterState {
         let is_new =
             self.release == Release::FIRST && self.repos.is_empty() && self.recorded_defaults.is_empty();
         if !is_new && self.preset() < Preset::TODAY {
-            changes.push(DefaultsChange { repo: None, from: self.preset(), options: Vec::new() });
+            changes.push(DefaultsChange {
+                repo: None,
+                from: self.preset(),
+                changed: Vec::new(),
+                kept: Vec::new(),
+            });
         }
 
         for (id, old) in self.repos.iter().filter(|(_, repo)| repo.preset() < Preset::TODAY) {
             let new = self.migrated(*id, old);
-            let changed = options::all().filter(|row| row.choice(old) != row.choice(&new));
-            let options = changed.map(|row| (row.key(), row.value(&new))).collect();
-            changes.push(DefaultsChange { repo: Some(old.name.clone()), from: old.preset(), options });
+            let mut change = DefaultsChange {
+                repo: Some(old.name.clone()),
+                from: old.preset(),
+                changed: Vec::new(),
+                kept: Vec::new(),
+            };
+            for row in options::all().filter(|row| row.choice(old) != row.choice(&new)) {
+                let is_kept = row.value(old) == row.value(&new) || row.key() == PROTECTED_REFS.row.key();
+                let list = if is_kept { &mut change.kept } else { &mut change.changed };
+                list.push((row.key(), row.value(&new)));
+            }
+            changes.push(change);
         }
         changes
     }

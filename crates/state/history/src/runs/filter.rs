@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use domain::{Outcome, RepoId, Run, Timestamp};
+use domain::{Outcome, Run, Timestamp};
 
-use super::sql::{Conditions, number, repo_value, text};
+use super::sql::{Conditions, number, text};
 
 /// Empty strings and lists match every run.
 #[derive(Debug, Clone, Default)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_state::replay::DefaultsChange;
 use cluster_state::{ClusterState, audited_changes};
 use domain::replay::Preset;
 use domain::{Actor, Allowance, AuditRecord, Capability, Fence, Policy, Release, RepoGroup, TrustLevel};
@@ -73,8 +74,9 @@ fn audit_migration(state: &mut ClusterState, before: &ClusterState, fence: Fence
         actor: Actor { name: "upgrade".into(), ..Actor::default() },
         action: "defaults.migrate".into(),
         repo: None,
-        prefix: None,
-        target: parts.join(". ").into(),
+        // The empty prefix lets a search for any repository find the record.
+        prefix: Some("".into()),
+        target: format!("{}. {}", parts.join(". "), DefaultsChange::ADVICE).into(),
         refusal: None,
         details: audited_changes(before, state).into(),
     };
