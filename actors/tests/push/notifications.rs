@@ -172,7 +172,9 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
     let all = received(&chat, 2);
     assert_eq!((&all[0].id, all.len()), (&all[1].id, 2));
     // Only the cause comes from the run, which is gone.
-    let without_cause = all[0].body.replace(r#""step 1 (Run exit 1) exited with 1""#, "null");
+    let cause = "step 1 (Run exit 1) exited with 1";
+    let without_cause =
+        all[0].body.replace(&format!("{cause:?}"), "null").replace(&format!(r"Cause: {cause}\n"), "");
     assert_eq!(without_cause, all[1].body);
     world.node.handle.shutdown().await;
 }

@@ -36,8 +36,7 @@ pub fn switch(node: &Node, repo: &str, edition: &str) {
 /// Returns the edition of the cluster and of each repository that a release has shown, by name.
 fn editions(seen: &Seen) -> BTreeMap<String, String> {
     // Releases before 0.4 show none, and 0.1 has the defaults of 0.2.
-    let of_release =
-        seen["GET /v1/cluster"].body["release"].as_str().unwrap_or_default().max("0.2").min(LAST);
+    let of_release = seen["GET /v1/cluster"].body["release"].as_str().unwrap_or_default().clamp("0.2", LAST);
     let edition = |shown: &Value| shown.as_str().unwrap_or(of_release).to_owned();
 
     let of_cluster = seen.get("GET /v1/edition").map_or(&Value::Null, |answer| &answer.body["cluster"]);

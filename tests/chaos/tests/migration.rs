@@ -111,11 +111,9 @@ async fn leave_mark(node: &Node, name: &str) {
 async fn nodes_that_are_killed_around_the_agreement_lose_nothing_and_migrate_once() {
     let (mut cluster, stored) = stopped().await;
 
-    // Before it: the third peer is away, so the others work in a cluster of 0.6.
-    [0, 1, 3].into_iter().for_each(|number| cluster.start_node(number));
-    leave_mark(&cluster.nodes[0], "BEFORE").await;
-    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], "0.6");
-    assert_eq!(migration::recorded(&cluster.nodes[0]).await, [""; 0]);
+    // At the first write that the cluster takes. Copied logs are in quarantine until all peers have answered.
+    cluster.start_all();
+    leave_mark(&cluster.nodes[0], "FIRST").await;
     kill_all(&mut cluster);
 
     // When it is due: the last node has just registered with this build.
@@ -143,7 +141,7 @@ async fn nodes_that_are_killed_around_the_agreement_lose_nothing_and_migrate_onc
     start_and_agree(&mut cluster).await;
     is_migrated_once(&cluster, &stored).await;
     let marks = cluster.nodes[0].get("/v1/repos/marks/*/variables").await.to_string();
-    assert!(marks.contains("BEFORE") && marks.contains("AFTER"), "{marks}");
+    assert!(marks.contains("FIRST") && marks.contains("AFTER"), "{marks}");
 
     golden::at_rest(&cluster).await;
     let mut expected = migration::migrated(&stored.seen);

@@ -32,8 +32,7 @@ impl Default for Cluster {
     /// An empty cluster of the current release, at time 0.
     fn default() -> Self {
         // No command can raise the release of a cluster without nodes.
-        let mut state = ClusterState::default();
-        state.release = Release::current();
+        let mut state = ClusterState { release: Release::current(), ..ClusterState::default() };
         state.migrate_defaults(Fence(0));
         Self { state, index: 0, now: 0 }
     }
