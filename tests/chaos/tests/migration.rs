@@ -111,11 +111,6 @@ async fn leave_mark(node: &Node, name: &str) {
 async fn nodes_that_are_killed_around_the_agreement_lose_nothing_and_migrate_once() {
     let (mut cluster, stored) = stopped().await;
 
-    // At the first write that the cluster takes. Copied logs are in quarantine until all peers have answered.
-    cluster.start_all();
-    leave_mark(&cluster.nodes[0], "FIRST").await;
-    kill_all(&mut cluster);
-
     // When it is due: the last node has just registered with this build.
     cluster.start_all();
     golden::until_registered(&cluster).await;
@@ -132,6 +127,11 @@ async fn nodes_that_are_killed_around_the_agreement_lose_nothing_and_migrate_onc
         None
     })
     .await;
+    kill_all(&mut cluster);
+
+    // At the first write that the cluster then takes.
+    cluster.start_all();
+    leave_mark(&cluster.nodes[0], "FIRST").await;
     kill_all(&mut cluster);
 
     start_and_agree(&mut cluster).await;
