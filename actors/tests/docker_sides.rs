@@ -49,7 +49,9 @@ const HEALTH: &str = "--health-cmd \"test -e /tmp/up\" --health-interval 100ms -
 async fn service_is_healthy_before_the_first_step_and_removed_with_the_job() {
     let pair = Cluster::pair(Kind::Containers, 61);
     let steps = vec![run("wget -qO- http://web/who; wget -qO- http://web/who")];
-    let job = JobSpec { services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
+    // With a plain workspace, the node sees the job's processes end, and does not wait for the engine to say so.
+    let container = with_mounted_workspace("");
+    let job = JobSpec { container, services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
     let mut running = pair.begin(pair.place(pair.submit(push(MAIN), &[job]), 0, 0), false);
     let finished = running.end().await;
     // All its containers have ended before the attempt reports its end, because the job may then run on
@@ -251,9 +253,11 @@ async fn fork_run_gets_no_volumes_of_the_repository() {
     assert_eq!((finished.outcome, log.as_str()), (Outcome::Succeeded, "x\n"), "{}", finished.reason);
     let fork = Event { from_fork: true, ..push(MAIN) };
     let (_, log) = pair.alone(fork, 0, JobSpec { steps: vec![run("touch /data/y; ls /data")], ..job }).await;
+    // This node has no network guard, and warns of that.
+    let lines = Vec::from_iter(log.lines().filter(|line| !line.contains("rule against private addresses")));
     assert_eq!(
-        log,
-        "troupe: volume data is empty and ends with the job: this run's trust level is too low\ny\n"
+        lines,
+        ["troupe: volume data is empty and ends with the job: this run's trust level is too low", "y"]
     );
 }
 
