@@ -20,7 +20,8 @@ async fn checkout_belongs_to_the_image_user() {
     let (state, run) = push(&node, &workflow).await;
     let attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
     let output = node.output(attempt).await;
-    assert_eq!(output, "1234:567\n1234:567\n1234:567\n");
+    let notice = "troupe: /github/home and /__w are missing, because the container is read-only or its user is not root";
+    assert_eq!(output, format!("{notice}\n1234:567\n1234:567\n1234:567\n"));
     let made = state.attempts.get(&attempt).unwrap();
     assert_eq!(made.outcome, Some(Outcome::Succeeded), "{made:?}");
     node.end().await;
@@ -37,5 +38,7 @@ async fn composite_and_docker_actions_of_another_repository_run_in_containers() 
     let dir = tempfile::tempdir().unwrap();
     let steps = "[{id: s, uses: acme/tools/steps@v1}, {id: b, uses: acme/tools/built@v1, with: {to: '${{ steps.s.outputs.it }}'}}, {run: 'echo ${{ steps.b.outputs.it }}'}]";
     let log = published_actions::used(dir.path(), true, steps).await;
-    assert!(log.starts_with("from the action\n") && log.ends_with("built for made\nmade\n"), "{log}");
+    let first_output = log.lines().find(|line| !line.starts_with("troupe: "));
+    assert_eq!(first_output, Some("from the action"), "{log}");
+    assert!(log.ends_with("built for made\nmade\n"), "{log}");
 }
