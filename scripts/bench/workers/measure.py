@@ -86,7 +86,7 @@ def measure_submits(cluster: Cluster, bench: Path, count: int) -> Figures:
         list(pool.map(lambda worker: worker.join(cluster.peers[0], "worker"), workers))
     until("all workers have registered", lambda: len(cluster.workers()) == count)
     run("sync")
-    options = "--http --clients 64 --max 900000 --json".split()
+    options = ["--http", "--clients", "64", "--max", "900000", "--json"]
     printed = run(bench, "submit", *options, cwd=cluster.folder, env=cluster.leader().cli_variables())
     return {"submits_per_second": json.loads(printed)["stages"][0]["submits_per_second"]}
 

@@ -192,6 +192,8 @@ async fn bucket_over_plain_http_needs_no_ca_certificates() {
     let environment = vec![("SSL_CERT_FILE", "/dev/null".into()), ("SSL_CERT_DIR", empty.path().into())];
     let cluster = start(&Plan { environment, ..Plan::fake(1) }.with_bucket(&server)).await;
     let run = uploaded(&cluster).await;
-    std::fs::remove_dir_all(cluster.nodes[0].data().join("blobs")).unwrap();
+    // A rename cannot fail because the node adds a file meanwhile.
+    let data = cluster.nodes[0].data();
+    std::fs::rename(data.join("blobs"), data.join("lost-blobs")).unwrap();
     assert_served(&cluster, &run).await;
 }
