@@ -32,6 +32,28 @@ fn rows_have_distinct_names_and_defaults_of_their_shapes() {
     }
 }
 
+/// Old logs replay with the defaults of the table (`cluster_state::replay::default_in`).
+#[test]
+fn released_options_have_the_defaults_of_the_sixth_release() {
+    let released = json!({
+        "reuse_setup": true, "retry_flaky": false, "cancel_replaced": false, "labels": [],
+        "builds_merge": true, "combined_status": true, "job_statuses": true, "shares_status_names": true,
+        "quote_failures": "auto", "failure_comment": false, "public_badges": false, "approve_forks": true,
+        "held_senders": ["Copilot", "copilot-swe-agent[bot]", "anthropic-code-agent[bot]", "openai-code-agent[bot]"],
+        "approve_public_targets": true, "protected_refs": [], "separate_volumes": true,
+        "rootless_docker": "trusted", "docker": false, "shells": true, "trials": true, "submodules": [],
+        "shares_actions": false, "shares_actions_with": ["acme/*"],
+    });
+    let mut repo = new_repo();
+    repo.name = "acme/web".parse().expect("a name");
+    *repo.shares_actions = true;
+
+    for (key, default) in released.as_object().expect("an object") {
+        let today = options::find(key).expect("a released row stays").default_value().value(&repo);
+        assert_eq!(&today, default, "{key} needs a migration: see docs/internals/stored-data.md");
+    }
+}
+
 #[test]
 fn new_option_has_its_default_until_somebody_chooses_another_value() {
     let mut repo = new_repo();

@@ -1,6 +1,6 @@
 //! The migration to release 0.7, which gives every repository today's behaviour.
 
-use cluster_state::replay::kept_options;
+use cluster_state::replay::{find_preset, kept_options, replaced_options};
 use cluster_state::{ClusterState, ForgeFacts, Retention, docker_access, options};
 use domain::limits::DAY_MILLIS;
 use domain::replay::{OldRule, Preset};
@@ -498,14 +498,28 @@ fn settings_file_that_names_an_edition_keeps_the_same_options() {
     let off = ("rootless_docker", json!("off"));
     let no_reuse = ("reuse_setup", json!(false));
     let own_names = ("shares_status_names", json!(false));
+    let kept_in = |name| find_preset(name).map(kept_options);
 
-    assert_eq!(kept_options("0.2"), Some(vec![off.clone(), no_reuse.clone(), own_names]));
-    assert_eq!(kept_options("0.3"), Some(vec![off, no_reuse.clone()]));
-    assert_eq!(kept_options("0.4"), Some(vec![no_reuse]));
+    assert_eq!(kept_in("0.2"), Some(vec![off.clone(), no_reuse.clone(), own_names]));
+    assert_eq!(kept_in("0.3"), Some(vec![off, no_reuse.clone()]));
+    assert_eq!(kept_in("0.4"), Some(vec![no_reuse]));
     for latest in ["0.5", "0.6", " 0.6 "] {
-        assert_eq!(kept_options(latest), Some(Vec::new()), "{latest:?}");
+        assert_eq!(kept_in(latest), Some(Vec::new()), "{latest:?}");
     }
     for unknown in ["", "0.1", "0.7", "0.4.0", "latest"] {
-        assert_eq!(kept_options(unknown), None, "{unknown:?}");
+        assert_eq!(kept_in(unknown), None, "{unknown:?}");
     }
+}
+
+#[test]
+fn settings_file_that_names_an_edition_has_old_defaults_that_are_replaced() {
+    let replaced_in = |preset| Value::from_iter(replaced_options(preset));
+
+    let of_oldest = json!({
+        "builds_merge": false, "separate_volumes": false, "job_statuses": false, "combined_status": false,
+        "held_senders": [], "approve_public_targets": false,
+    });
+    assert_eq!(replaced_in(Preset::V0_2), of_oldest);
+    assert_eq!(replaced_in(Preset::V0_5), json!({ "held_senders": [], "approve_public_targets": false }));
+    assert_eq!(replaced_in(Preset::V0_6), json!({}));
 }

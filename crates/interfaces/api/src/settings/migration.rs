@@ -4,7 +4,8 @@
 //! new cluster get no access that the migration has withheld.
 
 use cluster_state::options::{self, PROTECTED_REFS};
-use cluster_state::replay::kept_options;
+use cluster_state::replay::{NO_BRANCH, find_preset, kept_options, replaced_options};
+use domain::replay::{OldRule, Preset};
 use domain::{SettingChange, StoredSetting};
 use serde_json::{Value, json};
 
@@ -14,27 +15,7 @@ use crate::problem::Problem;
 
 const KEY: &str = "edition";
 
-/// The options whose old default the migration replaces, each with the edition that changed it. Until then, they were
-/// off or empty. An export has these values although nobody has chosen them.
-const REPLACED_DEFAULTS: [(&str, &str); 7] = [
-    ("builds_merge", "0.3"),
-    ("separate_volumes", "0.3"),
-    ("job_statuses", "0.4"),
-    ("protected_refs", FORGE_PROTECTS_SINCE),
-    ("combined_status", "0.5"),
-    ("approve_public_targets", "0.6"),
-    ("held_senders", "0.6"),
-];
-
-/// From this edition on, an empty `protected_refs` lets the forge decide.
-const FORGE_PROTECTS_SINCE: &str = "0.4";
-/// Matches no branch, so that only the default branch is protected. A file does not have that branch's name.
-const NO_BRANCH: &str = "refs/heads/.none";
-
-struct Edition {
-    name: String,
-    kept_options: Vec<(&'static str, Value)>,
-}
+struct Edition(Preset);
 
 /// Takes the key out of a file, and keeps what it stood for in options. Returns warnings.
 pub(super) fn migrate_file(
@@ -83,28 +64,29 @@ pub(super) fn migrate_file(
 
 fn take_edition(table: &mut Values, place: &str) -> Result<Option<Edition>, Problem> {
     let Some(value) = table.remove(KEY) else { return Ok(None) };
-    let name = value.as_str().unwrap_or_default().trim();
-    let Some(kept_options) = kept_options(name) else {
+    let Some(preset) = value.as_str().and_then(find_preset) else {
         let why = "expected a text from 0.2 to 0.6, or leave this obsolete key out";
         return Err(Problem::invalid(&format!("{place}.{KEY}"), why));
     };
-    Ok(Some(Edition { name: name.to_owned(), kept_options }))
+    Ok(Some(Edition(preset)))
 }
 
 impl Edition {
-    /// All names have the form `0.N`, so they sort as texts.
-    fn is_before(&self, other: &str) -> bool {
-        self.name.as_str() < other
+    /// Returns whether an empty `protected_refs` would now let the forge decide, which it did not in this edition.
+    fn ignored_forge(&self, table: &Values) -> bool {
+        self.0.follows(OldRule::IgnoredForgeState) && table.get("connection").is_some_and(Value::is_string)
     }
 
     /// Returns the names of the options that it has dropped.
     fn drop_replaced_defaults(&self, table: &mut Values) -> Vec<&'static str> {
+        let mut replaced = replaced_options(self.0);
+        if self.ignored_forge(table) {
+            replaced.push((PROTECTED_REFS.row.key(), json!([])));
+        }
+
         let mut dropped = Vec::new();
-        for (option, since) in REPLACED_DEFAULTS {
-            let is_off = table.get(option).is_some_and(|value| *value == false || *value == json!([]));
-            // Only a connection brings protected branches, so the migration has left the list of others alone.
-            let is_replaced = option != PROTECTED_REFS.row.key() || has_connection(table);
-            if is_off && is_replaced && self.is_before(since) {
+        for (option, old) in replaced {
+            if table.get(option) == Some(&old) {
                 table.remove(option);
                 dropped.push(option);
             }
@@ -113,10 +95,11 @@ impl Edition {
     }
 
     fn keep_in_new_repo(&self, table: &mut Values) {
-        for (option, kept) in &self.kept_options {
+        for (option, kept) in &kept_options(self.0) {
             set_if_unset(table, option, kept);
         }
-        if self.is_before(FORGE_PROTECTS_SINCE) && has_connection(table) {
+        if self.ignored_forge(table) {
+            // Only the default branch stays protected, and a file does not have that branch's name.
             set_if_unset(table, PROTECTED_REFS.row.key(), &json!([NO_BRANCH]));
         }
     }
@@ -124,7 +107,7 @@ impl Edition {
     /// An omitted option keeps its stored value, unless pruning unsets it. `is_own` is false for the cluster's edition,
     /// which is only that of new repositories, and so leaves an unset option alone.
     fn keep_in_stored_repo(&self, table: &mut Values, stored: &Values, is_own: bool, prunes: bool) {
-        for (option, kept) in &self.kept_options {
+        for (option, kept) in &kept_options(self.0) {
             let is_optional = options::find(option).is_some_and(|row| row.field.is_optional);
             let is_unset_by_file = is_optional && table.get(*option).map_or(prunes, Value::is_null);
             let needs_value = match stored.get(*option) {
@@ -136,10 +119,6 @@ impl Edition {
             }
         }
     }
-}
-
-fn has_connection(table: &Values) -> bool {
-    table.get("connection").is_some_and(Value::is_string)
 }
 
 fn set_if_unset(table: &mut Values, option: &str, value: &Value) {

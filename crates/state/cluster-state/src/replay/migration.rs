@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::{default_in, in_preset};
 use crate::ClusterState;
-use crate::options::{self, PROTECTED_REFS, REUSE_SETUP, ROOTLESS_DOCKER, Row, SHARES_STATUS_NAMES};
+use crate::options::{self, Literal, PROTECTED_REFS, REUSE_SETUP, ROOTLESS_DOCKER, Row, SHARES_STATUS_NAMES};
 
 /// These options keep their value. Today's defaults would give jobs a Docker engine and old set-ups, and would rename
 /// statuses that a forge may require.
 static KEPT: [&Row; 3] = [&ROOTLESS_DOCKER.row, &REUSE_SETUP.row, &SHARES_STATUS_NAMES.row];
 
 /// Matches no branch, because no part of a ref may begin with a dot.
-const NO_BRANCH: &str = "refs/heads/.none";
+pub const NO_BRANCH: &str = "refs/heads/.none";
 
 /// What the migration changes for one repository, or for the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,32 +53,52 @@ impl fmt::Display for DefaultsChange {
     }
 }
 
-/// Returns the options that keep the default of an edition, for a settings file that names it. None if there is no
-/// such edition.
+/// Returns the edition that a settings file names.
 #[must_use]
-pub fn kept_options(edition: &str) -> Option<Vec<(&'static str, Value)>> {
-    let preset = Preset::ALL.into_iter().find(|preset| preset.to_string() == edition.trim())?;
+pub fn find_preset(name: &str) -> Option<Preset> {
+    Preset::ALL.into_iter().find(|preset| preset.to_string() == name.trim())
+}
 
-    let mut kept = Vec::new();
-    for row in KEPT {
-        match default_in(row, preset) {
-            old if old == row.default_value() => {}
-            options::Literal::Flag(is_on) => kept.push((row.key(), is_on.into())),
-            old => kept.push((row.key(), old.to_string().into())),
-        }
-    }
-    Some(kept)
+/// Returns the old defaults of an edition that the migration keeps.
+#[must_use]
+pub fn kept_options(preset: Preset) -> Vec<(&'static str, Value)> {
+    KEPT.into_iter().filter_map(|row| old_default(row, preset)).collect()
+}
+
+/// Returns the old defaults of an edition that the migration replaces. An export has these values although nobody has
+/// chosen them.
+#[must_use]
+pub fn replaced_options(preset: Preset) -> Vec<(&'static str, Value)> {
+    let is_replaced = |row: &&Row| KEPT.iter().all(|kept| kept.key() != row.key());
+    options::all().filter(is_replaced).filter_map(|row| old_default(row, preset)).collect()
+}
+
+/// Returns an option's key and its default in an edition, as a settings file has them. None if that is still the default.
+fn old_default(row: &Row, preset: Preset) -> Option<(&'static str, Value)> {
+    let value = match default_in(row, preset) {
+        old if old == row.default_value() => return None,
+        // A file leaves such an option out.
+        Literal::NoList => return None,
+        Literal::Flag(is_on) => is_on.into(),
+        Literal::EmptyList => json!([]),
+        old => old.to_string().into(),
+    };
+    Some((row.key(), value))
 }
 
 impl ClusterState {
+    /// Returns whether the cluster has no defaults to keep. Every new cluster begins at release 0.1, and has none until
+    /// its first agreement.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.release == Release::FIRST && self.repos.is_empty() && self.recorded_defaults.is_empty()
+    }
+
     /// Returns what agreeing on release 0.7 would change. Empty after that agreement.
     #[must_use]
     pub fn defaults_to_migrate(&self) -> Vec<DefaultsChange> {
         let mut changes = Vec::new();
-        // Every new cluster begins at release 0.1, and has no defaults until its first agreement.
-        let is_new =
-            self.release == Release::FIRST && self.repos.is_empty() && self.recorded_defaults.is_empty();
-        if !is_new && self.preset() < Preset::TODAY {
+        if !self.is_new() && self.preset() < Preset::TODAY {
             changes.push(DefaultsChange {
                 repo: None,
                 from: self.preset(),

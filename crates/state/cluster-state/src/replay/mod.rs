@@ -6,7 +6,7 @@ mod migration;
 mod options;
 mod workers;
 
-pub use migration::{DefaultsChange, kept_options};
+pub use migration::{DefaultsChange, NO_BRANCH, find_preset, kept_options, replaced_options};
 pub(crate) use options::default_in;
 pub use options::{in_preset, write_defaults};
 

@@ -5,7 +5,7 @@ use domain::replay::Preset;
 
 use crate::options::{Literal, Row, all};
 
-/// Returns an option's default in an edition.
+/// Returns an option's default in an edition. The table still has the defaults of 0.6, which a test holds it to.
 pub(crate) fn default_in(row: &Row, preset: Preset) -> Literal {
     let (ended_by, old) = match row.key() {
         "builds_merge" | "shares_status_names" | "separate_volumes" => (Preset::V0_3, Literal::Flag(false)),

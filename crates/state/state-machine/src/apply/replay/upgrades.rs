@@ -23,9 +23,7 @@ pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
     state.release = to;
 
     if gains(Capability::BlobCopies) {
-        // Every cluster begins at release 0.1. Without repositories, it has no defaults to keep.
-        let is_undecided = state.repos.is_empty() && state.recorded_defaults.is_empty();
-        if to.has(Capability::Presets) && is_undecided {
+        if to.has(Capability::Presets) && before.is_new() {
             state.recorded_defaults.insert((), Preset::newest_in(to));
         }
         start_workflow_run_numbers(state);
