@@ -4,7 +4,7 @@
 #   scripts/test.sh                the quick tests, and four with real containers and processes
 #   scripts/test.sh --quick        only the quick tests, which need neither Docker nor root
 #   scripts/test.sh --ci           what .ci/run adds: slower tests, a real one for each promise, the data of all releases
-#   scripts/test.sh --system       the other tests with Docker, real timers, compilers or the previous release
+#   scripts/test.sh --system       the other tests with Docker, real timers, compilers or the previous release; costly repeats
 #   scripts/test.sh --old-runs     the tests of the API and the pages, with every finished run archived at once
 #   scripts/test.sh ARGUMENT...    what these arguments of `cargo nextest run` select, such as -E 'package(forge)'.
 #                                  After a suite, they select within it

@@ -42,6 +42,13 @@ readonly FIRST_REAL_TESTS='(
 
 readonly GOLDEN_DATA='package(chaos) and binary(main) and test(/^(golden|migration)::/)'
 
+# These tests are costly, and repeat what another one shows, or check that a simulation notices planted bugs.
+readonly COSTLY_REPEATS='(
+    package(chaos) and test(/^(golden::every_node_|migration::exported_settings_)/)
+    or package(verdict) and test(/^(changes::)?each_rule_/)
+    or package(ledger) and test(/^ledger_notices_/)
+)'
+
 # The tests of the API and the pages. Those that are left out read the state directly, or count connections.
 readonly READERS_OF_RUNS='package(node) and (
     test(/^(api|artifacts|deletion|failures|grants|migrate|openapi_answers|provenance|run_api)::/)
@@ -62,7 +69,7 @@ promise_tests() {
 # Prints the filter of a suite, or fails if there is no such suite.
 suite_filter() {
     local quick="not ($SYSTEM_TESTS or $SLOWER_TESTS)" in_ci
-    in_ci="not ($SYSTEM_TESTS or $COMPILER_TESTS) or $GOLDEN_DATA or $(promise_tests)"
+    in_ci="(not ($SYSTEM_TESTS or $COMPILER_TESTS) or $GOLDEN_DATA) and not $COSTLY_REPEATS or $(promise_tests)"
     case $1 in
     quick) echo "$quick" ;;
     standard) echo "$quick or $FIRST_REAL_TESTS" ;;

@@ -45,9 +45,63 @@ async fn data_of_the_sixth_release_opens_unchanged_and_its_cluster_continues() {
     opens_and_continues(released::SIXTH).await;
 }
 
+/// Compares every stored response of the API once. The tests `every_node_*` repeat that, which costs twice as much.
 async fn opens_and_continues(commit: &str) {
     let (dir, stored) = golden::unpacked(&golden::of(commit));
     let project = Project::kept(dir.path());
+    let expected = migration::migrated(&stored.seen);
+
+    let mut cluster = golden::open(dir, stored.at, &stored.token).await;
+    cluster.agreed_on(released::CURRENT).await;
+    golden::assert_shows(&cluster.nodes[0], &only(&expected, is_of_api), stored.at).await;
+    for node in &cluster.nodes[1..] {
+        golden::assert_shows(node, &only(&expected, is_overview), stored.at).await;
+    }
+
+    // Archiving and the command line work on what has been read, so one release is enough for them.
+    if commit == released::SIXTH {
+        move_runs_out_of_memory(&mut cluster).await;
+        golden::assert_shows(&cluster.nodes[0], &expected, stored.at).await;
+    }
+    assert_eq!(migration::recorded(&cluster.nodes[0]).await, migration::behind(&stored.seen));
+
+    its_settings_apply(&cluster).await;
+    golden::go_on(&mut cluster, stored.at + golden::SCHEDULE_AFTER).await;
+    goes_on(&cluster, &project).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_first_release_shows_everything() {
+    every_node_shows_everything(released::FIRST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_second_release_shows_everything() {
+    every_node_shows_everything(released::SECOND).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_third_release_shows_everything() {
+    every_node_shows_everything(released::THIRD).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_fourth_release_shows_everything() {
+    every_node_shows_everything(released::FOURTH).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_fifth_release_shows_everything() {
+    every_node_shows_everything(released::FIFTH).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_of_the_sixth_release_shows_everything() {
+    every_node_shows_everything(released::SIXTH).await;
+}
+
+async fn every_node_shows_everything(commit: &str) {
+    let (dir, stored) = golden::unpacked(&golden::of(commit));
     let expected = migration::migrated(&stored.seen);
 
     let mut cluster = golden::open(dir, stored.at, &stored.token).await;
@@ -57,10 +111,6 @@ async fn opens_and_continues(commit: &str) {
     move_runs_out_of_memory(&mut cluster).await;
     shows_the_same(&cluster, &expected, stored.at).await;
     assert_eq!(migration::recorded(&cluster.nodes[0]).await, migration::behind(&stored.seen));
-
-    its_settings_apply(&cluster).await;
-    golden::go_on(&mut cluster, stored.at + golden::SCHEDULE_AFTER).await;
-    goes_on(&cluster, &project).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,11 +269,24 @@ async fn until_readiness(node: &Node, status: u16, words: &str) {
 async fn shows_the_same(cluster: &Cluster, expected: &Seen, at: u64) {
     golden::assert_shows(&cluster.nodes[0], expected, at).await;
 
-    let mut of_api = expected.clone();
-    of_api.retain(|request, _| request.starts_with("GET "));
     for node in &cluster.nodes[1..] {
-        golden::assert_shows(node, &of_api, at).await;
+        golden::assert_shows(node, &only(expected, is_of_api), at).await;
     }
+}
+
+fn only(seen: &Seen, is_wanted: fn(&str) -> bool) -> Seen {
+    let mut wanted = seen.clone();
+    wanted.retain(|request, _| is_wanted(request));
+    wanted
+}
+
+fn is_of_api(request: &str) -> bool {
+    request.starts_with("GET ")
+}
+
+/// Returns whether a request is for a whole list, such as that of all runs or all settings.
+fn is_overview(request: &str) -> bool {
+    request.strip_prefix("GET /v1/").is_some_and(|rest| !rest.contains('/'))
 }
 
 /// Tries the exported settings on their own cluster and on a new one.
