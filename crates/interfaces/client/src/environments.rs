@@ -30,7 +30,7 @@ pub enum Command {
         #[command(flatten)]
         limit: Limit,
     },
-    /// Deploy the files of an earlier deployment again; shows what would change first.
+    /// Repeat an earlier deployment with its inputs, commits and files; shows what would change first.
     Rollback(super::rollback::Args),
     /// List a repository's environments.
     List {
@@ -103,6 +103,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             let items = answer.parse()?.items;
             let unregistered = unregistered(client, repo, &items).await;
+            let warnings = Vec::from_iter(items.iter().flat_map(named_warnings));
             let row = |one: EnvironmentView| {
                 let refs = if one.refs.is_empty() { "any".to_owned() } else { domain::full_refs(&one.refs) };
                 vec![
@@ -110,10 +111,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                     one.describe_approval().to_owned(),
                     refs,
                     table::or_dash(wait_timer(&one).as_deref()),
-                    table::or_dash(Some(&one.reviewers.join(","))),
+                    table::or_dash(one.approval.then(|| one.reviewers.join(",")).as_deref()),
                 ]
             };
             table::print(&["name", "approval", "refs", "wait", "reviewers"], items.into_iter().map(row))?;
+            output::warn(warnings);
             if !unregistered.is_empty() {
                 output::notice(&table::one_line(&format!(
                     "jobs also deploy to these, which have no rules: {}",
@@ -130,6 +132,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+fn named_warnings(environment: &EnvironmentView) -> impl Iterator<Item = String> {
+    environment.warnings.iter().map(|warning| format!("{}: {warning}", environment.name))
 }
 
 async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> {
@@ -196,20 +202,24 @@ async fn show(client: &Client, repo: &str, name: &str, limit: Limit, json: bool)
     }
     let rules = environment.as_ref().map_or_else(|| "have no rules".to_owned(), describe_rules);
     output::print(&table::sanitize(&format!("jobs for the environment {name} of {repo} {rules}")))?;
+    output::warn(environment.map(|one| one.warnings).unwrap_or_default());
     let row = |one: DeploymentView| {
         vec![
             format!("{repo}#{}", one.run_number),
-            one.name.clone(),
+            one.record.full_name.clone(),
             describe_state(&one),
-            run_view::short_commit(&one.commit),
+            run_view::short_commit(one.deployed_commit()),
             one.git_ref.trim_start_matches("refs/heads/").to_owned(),
             table::or_dash(Some(&one.sender)),
             table::or_dash(one.approved_by.as_deref()),
             times::relative(one.finished_at),
             table::or_dash(one.rollback.map(|it| it.reason).or(one.fate.map(|it| it.message)).as_deref()),
+            one.record.build.to_string(),
+            table::or_dash(Some(&one.record.describe_values().join(", "))),
         ]
     };
-    let columns = &["run", "job", "state", "commit", "ref", "by", "approved by", "finished", "reason"];
+    let columns =
+        &["run", "job", "state", "commit", "ref", "by", "approved by", "finished", "reason", "build", "with"];
     ListFormat { noun: "deployments", columns, row: &row }.print(&deployments, false)
 }
 
@@ -219,6 +229,7 @@ fn describe_state(deployment: &DeploymentView) -> String {
     words.extend(deployment.rollback.as_ref().map(|_| "rollback".to_owned()));
     words.extend(deployment.has_failed_check.then(|| "a later check failed".to_owned()));
     words.extend(deployment.fate.as_ref().map(|fate| fate.code.replace('_', " ")));
+    words.extend(deployment.rollback_refusal.as_ref().map(|_| "cannot be repeated".to_owned()));
     words.join(", ")
 }
 
@@ -234,11 +245,10 @@ fn describe_rules(environment: &EnvironmentView) -> String {
         (true, false) => "wait for approval",
         (false, _) => "need no approval",
     };
-    let has_reviewers = environment.approval && !environment.reviewers.is_empty();
-    let reviewers = if has_reviewers {
-        format!(" (reviewers: {})", environment.reviewers.join(", "))
-    } else {
-        String::new()
+    let reviewers = match environment.describe_unused_rules() {
+        Some(unused) => format!(" (so {unused})"),
+        None if environment.reviewers.is_empty() => String::new(),
+        None => format!(" (reviewers: {})", environment.reviewers.join(", ")),
     };
     let timer = wait_timer(environment).map(|time| format!(", and wait for {time}")).unwrap_or_default();
     let refs =

@@ -1,5 +1,7 @@
 //! Decides who may review a job for its environment.
 
+use std::sync::Arc;
+
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::replay::OldRule;
 use domain::{
@@ -8,19 +10,55 @@ use domain::{
 };
 
 use crate::options::HELD_SENDERS;
-use crate::{ClusterState, principals_of};
+use crate::{Authors, ClusterState, principals_of};
 
 /// Whoever reviews a job: a person, or a service token.
 #[derive(Clone, Copy)]
-struct Reviewer<'a> {
-    token: Option<TokenId>,
-    person: Option<(PersonId, &'a Person)>,
+pub(crate) struct Reviewer<'a> {
+    pub(crate) token: Option<TokenId>,
+    pub(crate) person: Option<(PersonId, &'a Person)>,
 }
 
 impl Reviewer<'_> {
     /// `token` may have been removed.
     fn holds(self, token: TokenId) -> bool {
         self.token == Some(token) || self.person.is_some_and(|(person, _)| token.for_person(person) == token)
+    }
+}
+
+/// Why an environment that prevents self-review refuses an approver.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SelfReview {
+    StartedRun,
+    HadShell,
+    /// Any person may be the pusher.
+    UnknownPusher,
+    /// The people of this connection have other names than in the forge.
+    OtherNames(Arc<str>),
+    /// A service token that is no listed reviewer may be the pusher's.
+    UnlistedToken,
+}
+
+impl SelfReview {
+    /// Describes the approval that is refused.
+    fn describe(&self, by: Reviewer<'_>) -> String {
+        match self {
+            Self::StartedRun if by.person.is_some() => "approving it yourself".to_owned(),
+            Self::StartedRun => "approving it with the same token".to_owned(),
+            Self::HadShell => "approval by somebody who had a shell in its run".to_owned(),
+            Self::UnknownPusher => {
+                "approval while nobody knows who has pushed; send the push's webhook, or dispatch the workflow and let \
+                 somebody else approve that run"
+                    .to_owned()
+            }
+            Self::OtherNames(connection) => format!(
+                "approval by somebody who cannot be told from the pusher; if the people of {connection} have the same names \
+                 in the forge, an administrator can say so with `troupe connection add {connection} --forge-names true`"
+            ),
+            Self::UnlistedToken => {
+                "approval by a service token that may be the pusher's; list it as a reviewer".to_owned()
+            }
+        }
     }
 }
 
@@ -52,46 +90,6 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Returns whether a job's environment lists reviewers, and none of them may approve the job.
-    #[must_use]
-    pub fn lacks_approver(&self, id: JobId) -> bool {
-        let environment = self
-            .jobs
-            .get(&id)
-            .zip(self.runs.get(&id.run))
-            .and_then(|(job, run)| self.environment_of(job, run));
-        environment.is_some_and(|rules| {
-            self.has_no_reviewer_that(rules, |one| self.check_review(id, one, true).is_ok())
-        })
-    }
-
-    /// Returns whether nobody could approve a rollback that the holder of this token starts.
-    #[must_use]
-    pub fn lacks_approver_besides(&self, environment: &Environment, asker: TokenId) -> bool {
-        self.has_no_reviewer_that(environment, |one| !*environment.prevent_self_review || !one.holds(asker))
-    }
-
-    fn has_no_reviewer_that(
-        &self,
-        environment: &Environment,
-        may_approve: impl Fn(Reviewer<'_>) -> bool,
-    ) -> bool {
-        let is_able = |principal: &Principal| match *principal {
-            Principal::Person(id) => self
-                .people
-                .get(&id)
-                .is_some_and(|person| may_approve(Reviewer { token: None, person: Some((id, person)) })),
-            Principal::Token(id) => {
-                self.tokens.contains(&id) && may_approve(Reviewer { token: Some(id), person: None })
-            }
-            // The cluster knows only the members who have signed in.
-            Principal::Group { .. } => true,
-        };
-        environment.approval
-            && !environment.reviewers.is_empty()
-            && !environment.reviewers.iter().any(is_able)
-    }
-
     fn check_review(&self, id: JobId, by: Reviewer<'_>, approve: bool) -> Result<(), Refusal> {
         let Some((job, run)) = self.jobs.get(&id).zip(self.runs.get(&id.run)) else { return Ok(()) };
         let Some(environment) = self.environment_of(job, run) else { return Ok(()) };
@@ -102,7 +100,6 @@ impl ClusterState {
                 wanted: wanted.to_owned(),
             })
         };
-        let person = by.person;
         if !environment.reviewers.is_empty() && !is_listed_reviewer(environment, by) {
             let names: Vec<_> = environment.reviewers.iter().map(|one| self.principal_name(one)).collect();
             return refuse(
@@ -110,40 +107,45 @@ impl ClusterState {
                 "a review by anybody else",
             );
         }
-        if !approve || !*environment.prevent_self_review {
-            return Ok(());
+        let authors = Authors { of_run: Some(id.run), asker: None };
+        match approve.then(|| self.self_review(environment, authors, by)).flatten() {
+            Some(bar) => refuse("for an environment that prevents self-review", &bar.describe(by)),
+            None => Ok(()),
         }
-        let state = "for an environment that prevents self-review";
-        if self.has_started_run(by, id.run) {
-            return refuse(
-                state,
-                if person.is_some() { "approving it yourself" } else { "approving it with the same token" },
-            );
+    }
+
+    /// Returns why the environment takes an approval for self-review, or None if it does not.
+    pub(crate) fn self_review(
+        &self,
+        environment: &Environment,
+        authors: Authors,
+        by: Reviewer<'_>,
+    ) -> Option<SelfReview> {
+        if !*environment.prevent_self_review {
+            return None;
         }
-        if self.has_had_shell(by, id.run) {
-            return refuse(state, "approval by somebody who had a shell in its run");
+        if authors.asker.is_some_and(|asker| by.holds(asker)) {
+            return Some(SelfReview::StartedRun);
         }
-        let Some(repo) = run.repo.filter(|_| self.was_started_in_forge(id.run)) else { return Ok(()) };
+
+        let run = authors.of_run?;
+        if self.has_started_run(by, run) {
+            return Some(SelfReview::StartedRun);
+        }
+        if self.has_had_shell(by, run) {
+            return Some(SelfReview::HadShell);
+        }
+
+        let repo = self.repo_of(run).filter(|_| self.was_started_in_forge(run))?;
         let is_strict =
             self.repos.get(&repo).is_some_and(|repo| !repo.preset().follows(OldRule::UnknownReviewers));
-        match person {
-            Some(_) if self.has_unknown_pusher(repo, id.run) => refuse(
-                state,
-                "approval while nobody knows who has pushed; send the push's webhook, or dispatch the workflow and let \
-                 somebody else approve that run",
-            ),
+        match by.person {
+            Some(_) if self.has_unknown_pusher(repo, run) => Some(SelfReview::UnknownPusher),
             Some((_, person)) if is_strict && !self.has_name_of_forge(&person.connection, repo) => {
-                let wanted = format!(
-                    "approval by somebody who cannot be told from the pusher; if the people of {0} have the same names in \
-                     the forge, an administrator can say so with `troupe connection add {0} --forge-names true`",
-                    person.connection
-                );
-                refuse(state, &wanted)
+                Some(SelfReview::OtherNames(Arc::clone(&person.connection)))
             }
-            None if is_strict && environment.reviewers.is_empty() => {
-                refuse(state, "approval by a service token that may be the pusher's; list it as a reviewer")
-            }
-            _ => Ok(()),
+            None if is_strict && environment.reviewers.is_empty() => Some(SelfReview::UnlistedToken),
+            _ => None,
         }
     }
 

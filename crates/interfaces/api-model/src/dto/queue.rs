@@ -111,7 +111,7 @@ impl TurnView {
     ) -> Vec<Self> {
         let waits = WaitExplainer::with_absences(state, now, absences);
         let mut positions = BTreeMap::new();
-        let turns = state.turns().filter_map(|turn| {
+        let turns = state.turns_with_expedited_first().filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
             let position = *positions.entry(share.clone()).and_modify(|last| *last += 1).or_insert(1);
             let job = state.jobs.get(&turn.job).filter(|_| is_visible(turn.job.run))?;

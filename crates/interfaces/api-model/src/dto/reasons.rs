@@ -69,8 +69,11 @@ fn hold_reason(state: &ClusterState, hold: HoldReason, id: JobId, job: &Job) -> 
                 "it may have run before the restore, so it waits until somebody approves it: troupe job approve {id}"
             )
         }
-        HoldReason::Review if state.lacks_approver(id) => super::NO_APPROVER.to_owned(),
         HoldReason::Review => {
+            let approvers = state.approvers_of_job(id, state.now);
+            if let Some(why) = approvers.and_then(|all| super::describe_missing_approver(state, id, &all)) {
+                return why;
+            }
             let environment = job.environment.as_deref().unwrap_or_default();
             format!("{} {environment:?}: troupe job approve {id}", hold.as_str())
         }

@@ -104,13 +104,20 @@ pub struct EnvironmentView {
     pub wait_seconds: u32,
     /// Who may approve and reject the environment's jobs; empty for every developer.
     pub reviewers: Vec<String>,
+    /// The reviewers that cannot approve, with the reasons, and whether anybody is left who can.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Time when the environment was registered or last changed.
     pub changed_at: u64,
 }
 
 impl EnvironmentView {
     #[must_use]
-    pub fn from_state(state: &cluster_state::ClusterState, environment: &Environment) -> Self {
+    pub fn from_state(
+        state: &cluster_state::ClusterState,
+        environment: &Environment,
+        warnings: Vec<String>,
+    ) -> Self {
         Self {
             name: environment.name.to_string(),
             approval: environment.approval,
@@ -118,7 +125,21 @@ impl EnvironmentView {
             refs: environment.refs.to_vec(),
             wait_seconds: *environment.wait_seconds,
             reviewers: environment.reviewers.iter().map(|one| state.principal_name(one)).collect(),
+            warnings,
             changed_at: environment.changed_at.0,
+        }
+    }
+
+    /// Names the stored rules that have no effect, because the environment needs no approval.
+    #[must_use]
+    pub fn describe_unused_rules(&self) -> Option<&'static str> {
+        match (self.approval, !self.reviewers.is_empty(), self.prevent_self_review) {
+            (true, ..) | (false, false, false) => None,
+            (false, true, true) => {
+                Some("its reviewers are not asked, and preventing self-review has no effect")
+            }
+            (false, true, false) => Some("its reviewers are not asked"),
+            (false, false, true) => Some("preventing self-review has no effect"),
         }
     }
 

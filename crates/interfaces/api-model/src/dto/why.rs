@@ -66,7 +66,8 @@ pub struct ExplanationView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OrderView {
     /// Machine-readable reason: `prioritized`, `priority`, `awaited`, `routine`, `fork`, `scheduled`, `replaced`,
-    /// `abandoned`, `background`, `takes_turns`, `keeps_order` or `failed_before`. Later releases may add others.
+    /// `abandoned`, `background`, `takes_turns`, `keeps_order`, `failed_before`, `approved`, `rollback` or
+    /// `earlier_deployment`. Later releases may add others.
     pub code: String,
     /// Human-readable reason.
     pub reason: String,

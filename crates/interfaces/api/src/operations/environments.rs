@@ -16,7 +16,7 @@ endpoint!(ListEnvironments => list_environments);
 async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<EnvironmentView>, Problem> {
     let repo = call.path_repo()?;
     let queries = call.queries();
-    let items = queries.environments(repo).map(|environment| queries.environment_view(environment)).collect();
+    let items = queries.environments(repo).map(|one| queries.environment_view(repo, one)).collect();
     Ok(Page::complete(items))
 }
 

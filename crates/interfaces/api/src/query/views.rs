@@ -130,8 +130,13 @@ impl Queries {
         view
     }
 
-    pub fn environment_view(&self, environment: &Environment) -> EnvironmentView {
-        EnvironmentView::from_state(&self.state, environment)
+    pub fn environment_view(&self, repo: RepoId, environment: &Environment) -> EnvironmentView {
+        let warnings = self.reviewer_warnings(repo, environment);
+        let mut view = EnvironmentView::from_state(&self.state, environment, warnings);
+        if !self.may_see_reviewers(Subject::Repo(repo)) {
+            view.reviewers.clear();
+        }
+        view
     }
 
     pub(crate) fn secrets_view(&self, scope: &ValueScope) -> Result<SecretNames, Problem> {

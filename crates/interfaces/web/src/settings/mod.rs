@@ -20,8 +20,9 @@ use domain::{RepoId, RepoName, Right, Subject};
 use serde_json::json;
 
 pub(super) use self::repository::workflow_switch;
-use crate::forms::Fields;
-use crate::html::Page;
+use self::save::Saved;
+use crate::forms::{Fields, warn_or_redirect};
+use crate::html::{Page, Section};
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, form_value, non_empty, parse, url};
 
@@ -98,9 +99,9 @@ impl Settings {
             visit.get(ListVariables { repo: owner.clone(), environment: selected.clone() }).await?.items;
         let queries = visit.queries();
         let find = |name| {
-            let found = repo.as_ref().and_then(|repo| queries.environment(repo.id, name));
+            let found = repo.as_ref().and_then(|repo| Some((repo.id, queries.environment(repo.id, name)?)));
             found
-                .map(|one| queries.environment_view(one))
+                .map(|(repo, one)| queries.environment_view(repo, one))
                 .ok_or_else(|| Problem::not_found("environment", &name))
         };
         let environment = selected.as_deref().map(find).transpose()?;
@@ -145,7 +146,10 @@ impl Settings {
         let stored = match dialog {
             Dialog::Secret => json!([self.has_secret(name), self.secrets.limits.get(name)]),
             Dialog::Variable => json!(self.variable(name)),
-            Dialog::Environment => json!(self.environment),
+            // The warnings change with people and tokens, which is no change of the setting.
+            Dialog::Environment => {
+                json!(self.environment.clone().map(|view| EnvironmentView { warnings: Vec::new(), ..view }))
+            }
             _ => return String::new(),
         };
         hex::encode(&auth::hash(&stored.to_string())[..8])
@@ -235,14 +239,17 @@ async fn submit_dialog(visit: &Visit, settings: &Settings, form: &Form) -> Answe
         ));
     }
     match save::apply(visit, settings, dialog, form).await {
+        Ok(Saved { next_page, warnings }) if !warnings.is_empty() => {
+            Ok(warn_or_redirect(visit, Section::Repos, "The environment is saved", &warnings, &next_page))
+        }
         // The list may look as if nothing had happened.
-        Ok(next_page)
+        Ok(Saved { next_page, .. })
             if matches!(dialog, Dialog::Secret | Dialog::Variable)
                 || dialog == Dialog::Environment && settings.environment.is_some() =>
         {
             Ok(reply::redirect(&format!("{next_page}#saved")))
         }
-        Ok(next_page) => Ok(reply::redirect(&next_page)),
+        Ok(Saved { next_page, .. }) => Ok(reply::redirect(&next_page)),
         Err(problem) if matches!(problem.code, Code::Invalid | Code::LiftsProtection) => {
             let page = dialogs::page(visit, settings, dialog, Fields::refused(form, &problem))?;
             Ok(visit.show_refusal(&page, &problem))

@@ -12,6 +12,7 @@ use domain::{Right, Subject};
 use maud::{Markup, html};
 
 use super::{Dialog, Repository, Settings, notifications, options, repository};
+use crate::deployments::{reviewer_name, reviewer_warnings};
 use crate::html::widgets::{card, list_card};
 use crate::html::{Page, Section};
 use crate::visit::{Visit, url};
@@ -38,6 +39,7 @@ pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Pro
             p { "Every repository whose name matches " code { (settings.owner) } " gets these, unless it has its own of the same name." }
         }
         @if let Some(environment) = &settings.environment {
+            (reviewer_warnings(environment))
             (card("Rules", html! {
                 ul.rows { (row(settings, &environment.name, html! { (describe_rules(environment)) }, [Dialog::Environment, Dialog::RemoveEnvironment])) }
             }))
@@ -138,7 +140,7 @@ fn prefixes(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup
 
 fn environments(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup {
     let rows = html! {
-        @for one in queries.environments(repo.id).map(|one| queries.environment_view(one)) {
+        @for one in queries.environments(repo.id).map(|one| queries.environment_view(repo.id, one)) {
             @let scope = ValueScope::Environment(repo.id, one.name.clone());
             @let variables = queries.variables_in(&scope);
             @let link = |dialog: Dialog, name: &str| settings.dialog_url_in(&one.name, dialog, name);
@@ -146,6 +148,7 @@ fn environments(queries: &Queries, settings: &Settings, repo: &Repository) -> Ma
                 div.grow {
                     a.name href=(settings.url_of(Some(&one.name))) { (one.name) }
                     div.muted { (describe_rules(&one)) }
+                    (reviewer_warnings(&one))
                     div.shortcuts {
                         @for name in queries.secret_names(&scope) { a href=(link(Dialog::Secret, &name)) { "Secret " (name) } }
                         @for name in variables.keys().copied() { a href=(link(Dialog::Variable, name)) { "Variable " (name) } }
@@ -190,8 +193,11 @@ fn describe_rules(environment: &EnvironmentView) -> String {
     if environment.approval {
         rules.push(format!("Approval {}", environment.describe_approval()));
     }
-    if !environment.reviewers.is_empty() {
-        let names = environment.reviewers.iter().map(|who| crate::deployments::reviewer_name(who));
+    if let Some(unused) = environment.describe_unused_rules() {
+        rules.push(format!("Needs no approval, so {unused}"));
+    }
+    if environment.approval && !environment.reviewers.is_empty() {
+        let names = environment.reviewers.iter().map(|who| reviewer_name(who));
         rules.push(format!("Reviewers: {}", Vec::from_iter(names).join(", ")));
     }
     if !environment.refs.is_empty() {

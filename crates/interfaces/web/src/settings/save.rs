@@ -6,19 +6,33 @@ use api::operations::caches::RemoveCaches;
 use api::operations::environments::{PutEnvironment, RemoveEnvironment};
 use api::operations::secrets::{PutSecret, RemoveSecret};
 use api::operations::variables::{PutVariable, RemoveVariable};
+use api::query::Queries;
 use common::duration;
+use domain::RepoId;
 
 use super::{Dialog, Settings, exact_query};
 use crate::forms::new_name;
 use crate::visit::{Form, Visit, as_text_area, non_empty};
 
-/// Returns the URL of the page to show next.
+pub(super) struct Saved {
+    /// The URL of the page to show next.
+    pub(super) next_page: String,
+    /// The warnings that this page does not show.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Saved {
+    fn without_warnings(next_page: String) -> Self {
+        Self { next_page, warnings: Vec::new() }
+    }
+}
+
 pub(super) async fn apply(
     visit: &Visit,
     settings: &Settings,
     dialog: Dialog,
     form: &Form,
-) -> Result<String, Problem> {
+) -> Result<Saved, Problem> {
     let repo = settings.owner.clone();
     let environment = settings.environment_name().map(str::to_owned);
     let name = exact_query(visit, "name").to_owned();
@@ -41,7 +55,8 @@ pub(super) async fn apply(
             let stored = visit
                 .post(PutEnvironment { repo, environment }, form, &environment_change(settings, form)?)
                 .await?;
-            return Ok(settings.url_of(Some(&stored.name)));
+            let warnings = warnings_beyond_page(&visit.queries(), id, &stored);
+            return Ok(Saved { next_page: settings.url_of(Some(&stored.name)), warnings });
         }
         Dialog::RemoveSecret => {
             drop(visit.post(RemoveSecret { repo, secret: name, environment }, form, &()).await?)
@@ -51,7 +66,7 @@ pub(super) async fn apply(
         }
         Dialog::RemoveEnvironment => {
             visit.post(RemoveEnvironment { repo, environment: name }, form, &()).await?;
-            return Ok(settings.url_of(None));
+            return Ok(Saved::without_warnings(settings.url_of(None)));
         }
         Dialog::RemoveCaches => {
             let [key, git_ref] = ["prefix", "ref"].map(|field| form.optional(field));
@@ -60,10 +75,17 @@ pub(super) async fn apply(
             if visit.post(RemoveCaches { repo, key, scope }, form, &()).await?.removed == 0 {
                 return Err(Problem::invalid("prefix", "no cache matches"));
             }
-            return Ok(format!("/repos/{}", settings.owner));
+            return Ok(Saved::without_warnings(format!("/repos/{}", settings.owner)));
         }
     }
-    Ok(settings.url_of(settings.environment_name()))
+    Ok(Saved::without_warnings(settings.url_of(settings.environment_name())))
+}
+
+/// The environment's page has the warnings about its reviewers, for as long as they hold.
+fn warnings_beyond_page(queries: &Queries, repo: RepoId, reply: &dto::PutEnvironmentReply) -> Vec<String> {
+    let view = queries.environment(repo, &reply.name).map(|one| queries.environment_view(repo, one));
+    let on_page = view.map(|view| view.warnings).unwrap_or_default();
+    reply.warnings.iter().filter(|warning| !on_page.contains(warning)).cloned().collect()
 }
 
 /// Returns the name of the secret or variable that is being changed, or else the typed name in capitals.

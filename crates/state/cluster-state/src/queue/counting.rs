@@ -17,6 +17,7 @@ impl ClusterState {
             *open.entry(run.repo).or_default() += u32::from(run.open_jobs);
         }
         self.rebuild_tally(open);
+        self.recount_queued();
         self.rebuild_token_index();
         self.rebuild_run_index();
         self.peer_index =
@@ -34,7 +35,8 @@ impl ClusterState {
     }
 
     fn rebuild_tally(&mut self, open: BTreeMap<Option<RepoId>, u32>) {
-        self.tally = Tally::default();
+        let approved_or_rollback = std::mem::take(&mut self.tally.approved_or_rollback);
+        self.tally = Tally { approved_or_rollback, ..Tally::default() };
         for (repo, jobs) in open {
             self.count_open(Sign::Plus, repo, jobs);
         }

@@ -21,6 +21,7 @@ pub struct WaitExplainer<'a> {
     nodes: OnceLock<Vec<NodeCapacity>>,
     /// Each pool's next worker, and why it may not come.
     pools: OnceLock<Vec<(PoolOffer, Option<PoolObstacle>)>>,
+    expedited: OnceLock<BTreeMap<JobId, Turn>>,
 }
 
 struct NodeCapacity {
@@ -61,8 +62,15 @@ pub struct RefusedJobs {
 }
 
 impl NodeCapacity {
-    fn mismatch<'a>(&'a self, id: JobId, job: &'a Job, wanted: &'a Amount) -> Option<Mismatch<'a>> {
-        let is_reserved = self.reserved.as_ref().is_some_and(|(by, left)| *by != id && !left.covers(wanted));
+    /// `yields_to` says whether the job must respect another job's reservation.
+    fn mismatch<'a>(
+        &'a self,
+        job: &'a Job,
+        wanted: &'a Amount,
+        yields_to: impl Fn(JobId) -> bool,
+    ) -> Option<Mismatch<'a>> {
+        let is_reserved =
+            self.reserved.as_ref().is_some_and(|(by, left)| yields_to(*by) && !left.covers(wanted));
         (self.host.mismatch(job, wanted))
             .or_else(|| self.free.shortage(wanted).map(Mismatch::Full))
             .or(is_reserved.then_some(Mismatch::Reserved))
@@ -86,7 +94,14 @@ impl<'a> WaitExplainer<'a> {
 
     #[must_use]
     pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: UnavailableNodes) -> Self {
-        Self { state, now: now.max(state.now), absences, nodes: OnceLock::new(), pools: OnceLock::new() }
+        Self {
+            state,
+            now: now.max(state.now),
+            absences,
+            nodes: OnceLock::new(),
+            pools: OnceLock::new(),
+            expedited: OnceLock::new(),
+        }
     }
 
     /// Returns why a job is waiting. Returns None if the job is not queued or could start. Cost: O(nodes).
@@ -140,10 +155,16 @@ impl<'a> WaitExplainer<'a> {
         let wanted = Amount::required_by(job);
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for room in self.capacities() {
-            nodes.entry(room.mismatch(turn.job, job, &wanted)).or_default().push(room.id);
+            nodes
+                .entry(room.mismatch(job, &wanted, |other| self.yields_to(turn.job, other)))
+                .or_default()
+                .push(room.id);
         }
         let share = state.share_of(repo);
-        let earlier = state.turns().take_while(|other| *other < turn);
+        let is_ahead = |other: &Turn| {
+            other.job != turn.job && (self.expedited().contains_key(&other.job) || *other < turn)
+        };
+        let earlier = state.turns_with_expedited_first().take_while(is_ahead);
         let ahead = earlier.filter(|other| state.tenant(state.repo_of(other.job.run)).share == share).count();
         Explanation {
             reason: self.reason(turn.job, job, repo),
@@ -165,8 +186,10 @@ impl<'a> WaitExplainer<'a> {
         let wanted = Amount::required_by(job);
         // Peers without slots count as full, which would hide what the pools do.
         let counts = |room: &&NodeCapacity| room.host.total.slots > 0 || self.state.pools.is_empty();
-        let closest = (self.capacities().iter().filter(counts))
-            .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
+        let yields_to = |other| self.yields_to(id, other);
+        let closest = (self.capacities().iter().filter(counts)).try_fold(Mismatch::Lost, |closest, room| {
+            Some(closest.max(room.mismatch(job, &wanted, yields_to)?))
+        });
         let Some(closest) = closest else { return self.limit(id, job, repo) };
         let limit_or_reservation = || {
             let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
@@ -210,8 +233,24 @@ impl<'a> WaitExplainer<'a> {
 
     fn limit(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
         let state = self.state;
-        let limit = state.reached_limit_with_reservations(id, &state.tenant(repo), &job.labels, self.now)?;
+        let tenant = state.tenant(repo);
+        let limit =
+            state.reached_limit_beside(|other| self.yields_to(id, other), &tenant, &job.labels, self.now)?;
         Some(WaitReason::Limit { scope: state.describe_scope(&limit.scope), limit })
+    }
+
+    /// Returns whether a job must respect the reservation of another. An expedited job respects only earlier ones of
+    /// its kind.
+    fn yields_to(&self, id: JobId, other: JobId) -> bool {
+        match self.expedited().get(&id) {
+            Some(own) => self.expedited().get(&other).is_some_and(|turn| turn < own),
+            None => other != id,
+        }
+    }
+
+    pub(super) fn expedited(&self) -> &BTreeMap<JobId, Turn> {
+        self.expedited
+            .get_or_init(|| self.state.expedited_turns().into_iter().map(|turn| (turn.job, turn)).collect())
     }
 
     /// Returns the pool that is closest to giving the job a worker, unless none could.

@@ -78,7 +78,7 @@ impl fmt::Display for ReachedLimit {
 
 /// Usage that counts towards limits but is not in the state's counters yet: reservations and planned
 /// placements. Holds the numbers of jobs and of starts for each scope.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct PlannedUsage(BTreeMap<Scope, (u32, u32)>);
 
 impl PlannedUsage {
@@ -116,10 +116,21 @@ impl ClusterState {
         labels: &Labels,
         now: Timestamp,
     ) -> Option<ReachedLimit> {
+        self.reached_limit_beside(|other| other != job, tenant, labels, now)
+    }
+
+    /// Counts the reservations of the jobs that pass `counts` as running jobs.
+    pub(super) fn reached_limit_beside(
+        &self,
+        counts: impl Fn(JobId) -> bool,
+        tenant: &Tenant,
+        labels: &Labels,
+        now: Timestamp,
+    ) -> Option<ReachedLimit> {
         // Most jobs have no limits, so return before scanning the reservations.
         self.start_limits(tenant, labels).next()?;
         let mut planned = PlannedUsage::default();
-        for (id, _) in self.reservations.iter().filter(|(id, _)| **id != job) {
+        for (id, _) in self.reservations.iter().filter(|(id, _)| counts(**id)) {
             let Some(other) = self.jobs.get(id) else { continue };
             planned.add(self.start_limits(&self.tenant(self.repo_of(id.run)), &other.labels), 1, 0);
         }

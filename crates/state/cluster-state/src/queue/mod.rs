@@ -2,6 +2,7 @@
 //! planner and the explanations of why jobs wait.
 
 mod counting;
+mod expedited;
 mod explain;
 mod forecast;
 mod hints;

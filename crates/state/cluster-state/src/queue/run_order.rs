@@ -15,6 +15,10 @@ pub enum OrderReason {
     TakesTurns,
     KeepsOrder,
     FailedBefore,
+    Approved,
+    Rollback,
+    /// The job deploys to the environment of a later job that is approved or a rollback.
+    BeforeExpedited,
 }
 
 impl OrderReason {
@@ -34,6 +38,9 @@ impl OrderReason {
             Self::TakesTurns => "takes_turns",
             Self::KeepsOrder => "keeps_order",
             Self::FailedBefore => "failed_before",
+            Self::Approved => "approved",
+            Self::Rollback => "rollback",
+            Self::BeforeExpedited => "earlier_deployment",
         }
     }
 
@@ -67,6 +74,11 @@ impl OrderReason {
             }
             Self::FailedBefore => {
                 "it goes first in its run, because it or a job that needs it failed on the previous push"
+            }
+            Self::Approved => "it is an approved deployment, so it gets the next free slot",
+            Self::Rollback => "it is part of a rollback, so it gets the next free slot",
+            Self::BeforeExpedited => {
+                "it gets the next free slot, because it must deploy before a rollback or an approved deployment of a later run"
             }
         }
     }
@@ -159,6 +171,9 @@ impl ClusterState {
     /// Returns nothing for a job that only its age and its priority rank, such as a retried one.
     #[must_use]
     pub fn order_reasons(&self, id: JobId, job: &Job) -> Vec<OrderReason> {
+        if let Some(reason) = self.expedited_reason(id, job) {
+            return vec![reason];
+        }
         let order = self.run_orders.get(&id.run).filter(|order| order.since.is_some() && job.attempts == 0);
         let Some((run, order)) = self.runs.get(&id.run).zip(order) else { return Vec::new() };
         let takes_turns =

@@ -17,6 +17,8 @@ pub struct Tally {
     pub(crate) scopes: Tree<Scope, JobCount>,
     /// The jobs that may be preempted.
     pub preemptible: Tree<VictimKey, NodeId>,
+    /// The queued jobs that have an approval or are part of a rollback. Only they can claim the next free slot.
+    pub approved_or_rollback: Tree<JobId, ()>,
     /// Caches each repository's share and limits from the policy. Covers at least the repositories with open
     /// jobs.
     pub(super) tenants: Tree<Option<RepoId>, Arc<Tenant>>,
@@ -89,5 +91,6 @@ impl Tally {
         is_within(self, other)
             && is_within(other, self)
             && self.preemptible.iter().eq(other.preemptible.iter())
+            && self.approved_or_rollback.iter().eq(other.approved_or_rollback.iter())
     }
 }

@@ -102,7 +102,8 @@ pub fn demand(state: &ClusterState, absences: &UnavailableNodes, now: Timestamp)
     // No room ever grows, so each shape goes on where it last found one.
     let mut cursors = BTreeMap::new();
     let mut planned = PlannedUsage::default();
-    let mut waiting = VecDeque::from_iter(state.turns().take(MAX_JOBS).map(|turn| (turn.job, false)));
+    let mut waiting =
+        VecDeque::from_iter(state.turns_with_expedited_first().take(MAX_JOBS).map(|turn| (turn.job, false)));
     while let Some((id, was_put_off)) = waiting.pop_front() {
         let Some(job) = state.jobs.get(&id) else { continue };
         let tenant = state.tenant(state.repo_of(id.run));

@@ -1,7 +1,8 @@
 //! Builds one plan: decides which queued jobs go to which nodes.
 //!
-//! Jobs with a reservation come first, then starving jobs, then all others in fair-share order.
+//! Expedited jobs come first, then jobs with a reservation, then starving jobs, then all others in fair-share order.
 //!
+//! - An *expedited* job is an approved deployment or a rollback. It takes no turn in its line.
 //! - A *share* is a group of jobs that the queue treats fairly against other such groups.
 //! - A *shape* is what a job requires of a node. Its `example` is any one job of that shape.
 //! - A *line* has the queued jobs of one repository and one shape. Only its first job is considered.
@@ -20,6 +21,8 @@
 //! - *skipped*: it is blocked, but its job may still reserve a node that a later job is about to take.
 //!
 //! In this file, `node` is a position in the [`NodeIndex`], and `line` is a position in the [`TurnOrder`].
+
+mod expedited;
 
 use std::collections::BTreeMap;
 
@@ -42,6 +45,9 @@ use super::{Plan, Planner};
 const MIN_WAIT_TO_RESERVE_MILLIS: u64 = 60_000;
 /// A plan stops at this many reservations, because each is a separate log entry that delays the placements.
 const RESERVATIONS_PER_PLAN: usize = 16;
+
+/// A job, and the node that it has reserved.
+type Reservation = (QueuedJob, usize);
 
 /// The state of a plan while it is built.
 struct Round<'a> {
@@ -77,10 +83,11 @@ enum ReservationKind {
 
 pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) -> Plan {
     let Planner { lines, shapes, nodes, locality, .. } = planner;
+    let expedited = state.expedited_turns();
     let mut round = Round {
         state,
         now,
-        turns: TurnOrder::new(state, lines, shapes, nodes, now),
+        turns: TurnOrder::new(state, lines, &expedited, shapes, nodes, now),
         nodes,
         shapes,
         chooser: NodeChooser::new(state, locality),
@@ -93,8 +100,13 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
         plan: Plan::default(),
     };
 
-    round.serve_reservations();
-    round.serve_out_of_turn();
+    let reservations = round.stored_reservations();
+    let reservations = round.serve_expedited(&expedited, reservations);
+    // A full plan may have left expedited jobs to the next one, and no other job may take their room.
+    if !round.is_full() {
+        round.serve_reservations(&reservations);
+        round.serve_out_of_turn();
+    }
     while !round.is_full()
         && (round.nodes.has_a_free_slot() || round.may_preempt())
         && let Some(line) = round.turns.first()
@@ -113,7 +125,7 @@ impl<'a> Round<'a> {
         self.plan.placements.len() >= MAX_BATCH || self.plan.reservations.len() >= RESERVATIONS_PER_PLAN
     }
 
-    fn serve_reservations(&mut self) {
+    fn stored_reservations(&mut self) -> Vec<Reservation> {
         let state = self.state;
         let mut reservations = Vec::new();
         for (id, node_id) in state.reservations.iter() {
@@ -124,17 +136,22 @@ impl<'a> Round<'a> {
             }
         }
         reservations.sort_unstable_by_key(|(job, _)| job.turn);
+        reservations
+    }
 
+    fn serve_reservations(&mut self, reservations: &[Reservation]) {
         // Count all reservations before serving any, so that no job takes the room of a later one.
-        for (job, node) in &reservations {
+        for (job, node) in reservations {
             let size = size_of_job(&self.shapes.get(job.shape).example);
             // The job counts as usage of its share already, which affects whose turn comes next.
             self.turns.charge(&job.tenant.share, size);
             self.hold_capacity(job, *node);
         }
 
-        for (job, node) in &reservations {
-            self.serve_reserved(job, *node);
+        for (job, node) in reservations {
+            if self.plan.placements.len() < MAX_BATCH {
+                self.serve_reserved(job, *node);
+            }
         }
     }
 

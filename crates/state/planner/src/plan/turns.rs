@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, Tenant, Turn, Usage};
-use domain::{RepoId, Scope, Timestamp, size_of_job};
+use domain::{JobId, RepoId, Scope, Timestamp, size_of_job};
 
 use super::lines::{QueueIndex, QueueLine};
 use super::nodes::NodeIndex;
@@ -42,6 +42,8 @@ struct Share {
 /// Decides which line is served next. Methods refer to a line by its index in `lines`.
 pub(super) struct TurnOrder<'a> {
     state: &'a ClusterState,
+    /// These jobs are served before the lines.
+    expedited: BTreeSet<JobId>,
     lines: Vec<Cursor<'a>>,
     shares: Vec<Share>,
     share_of: BTreeMap<Scope, usize>,
@@ -50,17 +52,19 @@ pub(super) struct TurnOrder<'a> {
 }
 
 impl<'a> TurnOrder<'a> {
-    /// Builds the order. Skips jobs that have a reservation. Also skips lines that could not start even in an
-    /// idle cluster, so that their job size does not affect their share's rank. Cost: O(lines).
+    /// Builds the order. Skips jobs that are expedited or have a reservation. Also skips lines that could not
+    /// start even in an idle cluster, so that their job size does not affect their share's rank. Cost: O(lines).
     pub(super) fn new(
         state: &'a ClusterState,
         lines: &'a QueueIndex,
+        expedited: &[Turn],
         shapes: &mut Shapes,
         nodes: &NodeIndex,
         now: Timestamp,
     ) -> Self {
         let mut turns = Self {
             state,
+            expedited: expedited.iter().map(|turn| turn.job).collect(),
             lines: Vec::with_capacity(lines.iter().len()),
             shares: Vec::new(),
             share_of: BTreeMap::new(),
@@ -79,7 +83,7 @@ impl<'a> TurnOrder<'a> {
             let size = size_of_job(example);
             let head = QueuedJob { turn: jobs.first, repo, shape, tenant };
             let mut line = Cursor { jobs, following: &[], head, size, share };
-            if !state.reservations.contains(&jobs.first.job) || line.step(state).is_some() {
+            if line.takes_turn(state, &turns.expedited) || line.step(state, &turns.expedited).is_some() {
                 turns.shares[share].heads.push(Reverse((line.head.turn, turns.lines.len())));
                 turns.lines.push(line);
             }
@@ -138,7 +142,7 @@ impl<'a> TurnOrder<'a> {
     /// puts a blocked line back into the order.
     pub(super) fn advance(&mut self, index: usize) {
         let line = &mut self.lines[index];
-        let next = line.step(self.state);
+        let next = line.step(self.state, &self.expedited);
         let share = line.share;
         let size = line.size;
         self.change(share, |share| {
@@ -179,14 +183,20 @@ impl Share {
 }
 
 impl Cursor<'_> {
-    /// Moves the head to the next job without a reservation.
-    fn step(&mut self, state: &ClusterState) -> Option<Turn> {
+    /// Returns whether the head waits for its turn. Expedited jobs and those with a reservation do not.
+    fn takes_turn(&self, state: &ClusterState, expedited: &BTreeSet<JobId>) -> bool {
+        let job = &self.head.turn.job;
+        !state.reservations.contains(job) && !expedited.contains(job)
+    }
+
+    /// Moves the head to the next job that waits for its turn.
+    fn step(&mut self, state: &ClusterState, expedited: &BTreeSet<JobId>) -> Option<Turn> {
         loop {
             if self.following.is_empty() {
                 self.following = self.jobs.after(&self.head.turn);
             }
             self.head.turn = self.following.split_off_first()?.0;
-            if !state.reservations.contains(&self.head.turn.job) {
+            if self.takes_turn(state, expedited) {
                 return Some(self.head.turn);
             }
         }

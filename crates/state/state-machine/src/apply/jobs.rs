@@ -10,6 +10,7 @@ use crate::Effect;
 pub(super) fn dequeue(state: &mut ClusterState, key: &QueueKey) {
     state.queue.remove(key);
     state.reservations.remove(&key.job);
+    state.tally.approved_or_rollback.remove(&key.job);
 }
 
 /// Adds new jobs to the cluster's and the repository's open job counts. The caller updates the run's
@@ -74,6 +75,7 @@ impl ApplyContext<'_> {
         match to {
             JobState::Queued => {
                 self.state.queue.insert(Job { queued_at: now, ..was }.queue_key(id), ());
+                self.state.count_queued(id);
                 let is_of_workflow =
                     self.has(domain::Capability::RunsOnTable) && self.state.repo_of(id.run).is_some();
                 if is_of_workflow && self.state.lacks_node(id) {
