@@ -401,7 +401,8 @@ fn call_secrets_keep_the_caller_contexts_they_use() {
     // The concurrency of a called workflow applies to the job that calls it.
     let group = job(&run, "c (1, 2)");
     assert_eq!(group.concurrency.as_ref().map(|one| one.group.as_str()), Some("d-prod"));
-    assert!(group.contexts.contains("prod") && !group.contexts.contains("matrix"), "{}", group.contexts);
+    assert!(group.contexts.contains("prod") && !group.contexts.contains("\"matrix"), "{}", group.contexts);
+    assert!(group.contexts.contains("caller_matrix"), "{}", group.contexts);
     let both = run_of(&text("    concurrency: other\n"), &event(EventKind::Push, "refs/heads/main"), &tree);
     let groups = both.jobs.iter().filter_map(|job| Some(job.concurrency.as_ref()?.group.as_str()));
     assert_eq!(Vec::from_iter(groups.take(2)), ["other", "d-prod"], "{:?}", both.error);

@@ -144,11 +144,17 @@ async fn preview(client: &Client, target: &TargetArgs, json: bool) -> Result<u8,
 }
 
 pub(crate) fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
-    let current = preview.current.as_ref().map_or("nothing on record", |current| &current.commit);
+    let describe = |commit: &str, record: &api_model::dto::DeploymentRecord| {
+        let details = Vec::from_iter([record.describe_build()].into_iter().chain(record.describe_values()));
+        format!("{commit} ({})", details.join(", "))
+    };
+    let current =
+        preview.current.as_ref().map(|current| describe(current.deployed_commit(), &current.record));
     let mut fields = vec![
         ("environment", preview.environment.clone()),
-        ("has now", current.to_owned()),
-        ("would get", preview.verdict.commit.clone()),
+        ("job", preview.record.full_name.clone()),
+        ("has now", current.unwrap_or_else(|| "nothing on record".to_owned())),
+        ("would get", describe(&preview.verdict.commit, &preview.record)),
     ];
     for one in preview.verdict.workflows.iter().chain(&preview.verdict.followers) {
         let number = one.run.as_ref().map(|run| format!(" #{}", run.number)).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `troupe environment rollback`: deploys the files of an earlier deployment again.
+//! `troupe environment rollback`: repeats an earlier deployment.
 
 use api_model::dto::{CreatedRun, DeploymentView};
 use api_model::operations::deployments::{ListDeployments, PreviewDeployment, RollBack};
@@ -64,7 +64,8 @@ async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<Deploym
         |one: &DeploymentView| match args.to.as_deref().map(|to| to.rsplit('#').next().unwrap_or(to)) {
             None => one.is_previous,
             Some(to) => {
-                let is_named = to.len() >= 7 && (one.commit.starts_with(to) || one.job.starts_with(to));
+                let is_named =
+                    to.len() >= 7 && (one.deployed_commit().starts_with(to) || one.job.starts_with(to));
                 one.status == "succeeded" && (one.run_number.to_string() == to || is_named)
             }
         };

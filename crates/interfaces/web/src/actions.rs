@@ -322,7 +322,7 @@ fn job_list(queries: &RunQueries, jobs: &[JobId]) -> Markup {
         ul {
             @for (id, job) in jobs.iter().filter_map(|id| Some((*id, queries.job(*id)?))) {
                 li {
-                    (job_name(job))
+                    (queries.full_job_name(id))
                     @if let Some(name) = job.environment.as_deref().filter(|_| queries.is_deploying_job(id)) { ", which deploys to " b { (name) } }
                 }
             }
@@ -358,8 +358,9 @@ pub(super) fn rollback_consequences(
     reason: &str,
 ) -> Result<Markup, Problem> {
     Ok(html! {
-        p { "Only these jobs run, with the same outputs and artifacts as before:" }
+        p { "Only these jobs run, with the same inputs, commits and artifacts as before:" }
         (job_list(queries, &queries.plan_rollback(job)?.jobs))
+        p.muted { "They get today's secrets and variables, and the images that their tags name today." }
         label.field { "Reason (optional)" textarea name="reason" rows="2" maxlength=(domain::Review::MAX_COMMENT_CHARS) { (reason) } }
     })
 }

@@ -62,6 +62,34 @@ impl ClusterState {
         self.separates_deployments() && failed.any(is_later_check)
     }
 
+    /// Returns whether a check has failed behind a run's deployments to an environment. A check that also comes after a
+    /// later deployment elsewhere tests that one.
+    #[must_use]
+    pub fn has_failed_check_of(&self, run: RunId, environment: &str) -> bool {
+        let environment = environment.to_lowercase();
+        let is_elsewhere =
+            |job: &Job| job.environment.as_deref().is_some_and(|own| own.to_lowercase() != environment);
+        let deploys = |id: JobId, job: &Job| {
+            job.environment.is_some() && job.outcome() != Some(Outcome::Skipped) && !self.skips_deployment(id)
+        };
+        let failed_checks = Vec::from_iter(self.leaf_jobs(run).filter(|(id, job)| {
+            job.outcome() != Some(Outcome::Cancelled)
+                && self.went_wrong(*id, job)
+                && !is_elsewhere(job)
+                && !deploys(*id, job)
+        }));
+        if failed_checks.is_empty() {
+            return false;
+        }
+
+        let deployments = Vec::from_iter(self.jobs_of(run).filter(|(id, job)| deploys(*id, job)));
+        let own = deployments.iter().filter(|(_, job)| !is_elsewhere(job));
+        let behind = self.jobs_behind(run, &own.map(|(id, _)| id.index).collect());
+        let later = deployments.iter().filter(|(id, job)| is_elsewhere(job) && behind.contains(&id.index));
+        let behind_later = self.jobs_behind(run, &later.map(|(id, _)| id.index).collect());
+        failed_checks.iter().any(|(id, _)| behind.contains(&id.index) && !behind_later.contains(&id.index))
+    }
+
     /// Returns when the last of a run's jobs has ended that waited for no reviewer. None if all jobs have waited for one,
     /// or none.
     #[must_use]

@@ -1,4 +1,4 @@
-//! Decides whether an earlier deployment can be repeated with the same files, and what would run (docs/adr/0103).
+//! Decides whether an earlier deployment can be repeated exactly, and what would run (docs/adr/0103).
 
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ impl ClusterState {
         if shipping.is_empty() {
             return Err(refuse("only using its environment, without deploying to it"));
         }
-        let actions = self.rerun_actions(id.run, shipping);
+        let actions = self.rerun_actions(id.run, shipping.clone());
         let again = self.jobs_run_again(id.run, &actions);
         let jobs = self.without_other_environments(id.run, &again, environment);
         let is_unknown = |id: &JobId| self.materials_of_job(*id).is_some_and(|all| all.is_incomplete);
@@ -73,13 +73,26 @@ impl ClusterState {
         }
 
         let (own_artifacts, foreign_artifacts) = self.downloads_of(&jobs, &again);
-        let rollback = Rollback {
+        let mut rollback = Rollback {
             to: self.rollback_of(id.run).map_or(id, |earlier| earlier.to),
             environment: environment.to_owned(),
             reason: reason.to_owned(),
             own_artifacts,
             foreign_artifacts,
+            checkouts: Vec::new().into(),
+            decisions: Vec::new().into(),
         };
+        if self.release.has(Capability::RecordedDeployments) {
+            if let Some(name) = jobs.iter().find_map(|id| self.ambiguous_checkout(*id)) {
+                return Err(refuse(&format!(
+                    "of a deployment that got two commits for the checkout {name:?}"
+                )));
+            }
+            let deploying = jobs.iter().copied().filter(|id| shipping.contains(&id.index));
+            *rollback.decisions = self.recorded_decisions(id.run, &actions, deploying);
+            *rollback.checkouts = jobs.iter().filter_map(|id| self.recorded_checkouts(*id)).collect();
+        }
+
         if let Err(LostArtifact(name)) = self.check_kept(&rollback, id.run, &again) {
             return Err(refuse(&format!(
                 "without its artifact {name:?}, which has expired or was deleted or replaced"
@@ -124,7 +137,7 @@ impl ClusterState {
         present.try_for_each(|source| self.check_foreign_artifacts(rollback, source))
     }
 
-    fn materials_of_job(&self, id: JobId) -> Option<&Materials> {
+    pub(crate) fn materials_of_job(&self, id: JobId) -> Option<&Materials> {
         self.materials(self.jobs.get(&id)?.attempt_id(id))
     }
 

@@ -14,7 +14,7 @@ use rusqlite::{Connection, OpenFlags, params};
 use crate::{Error, keys, runs};
 
 /// Raise it with each change of the tables, or of the texts and tokens of runs. An index of another version is made again.
-const VERSION: i32 = 7;
+const VERSION: i32 = 8;
 /// Large pages make a scan take fewer reads. They can be chosen only before the first write.
 const SETTINGS: &str = "
     PRAGMA page_size = 16384;

@@ -50,8 +50,8 @@ const MAX_KEY_CHARS: usize = 200;
 const GIVE_UP_BYTES: usize = 4 * limits::MAX_SPEC_BYTES;
 
 /// The contexts that are stored with a job. The others can be built again from the run.
-const STORED_CONTEXTS: [&str; 7] =
-    ["matrix", "strategy", "inputs", "secrets", PERMISSIONS, CACHE_MODE, CALLED_WORKFLOW];
+const STORED_CONTEXTS: [&str; 8] =
+    ["matrix", "caller_matrix", "strategy", "inputs", "secrets", PERMISSIONS, CACHE_MODE, CALLED_WORKFLOW];
 
 /// A workflow being expanded, and the position of its jobs within the run.
 #[derive(Clone, Copy)]

@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub const NO_APPROVER: &str = "nobody can approve it, because none of its environment's reviewers may approve this run; \
-                               add a reviewer with `troupe environment edit`, or cancel the run";
-
 /// A job that has an environment.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentView {
@@ -45,7 +42,7 @@ pub struct DeploymentView {
     /// True for the deployment to which the environment's next rollback would go.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_previous: bool,
-    /// True if a job of its run has failed after a deployment, such as a smoke test.
+    /// True if a check after it has failed, such as a smoke test of its environment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed_check: bool,
     /// Set if this deployment is a rollback.
@@ -57,6 +54,82 @@ pub struct DeploymentView {
     /// The SHA-256 of the manifest of each artifact that the job has downloaded, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub artifacts: BTreeMap<String, String>,
+    /// What tells it from other deployments of its run's commit.
+    #[serde(default)]
+    pub record: DeploymentRecord,
+    /// Why a rollback to it would be refused, although it has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_refusal: Option<String>,
+}
+
+impl DeploymentView {
+    /// Returns the commit that the environment has got.
+    #[must_use]
+    pub fn deployed_commit(&self) -> &str {
+        self.record.commit.as_deref().unwrap_or(&self.commit)
+    }
+}
+
+/// What a deployment has, besides its run's commit and its artifacts.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DeploymentRecord {
+    /// Display name of the job, after those of the jobs that call its workflow, as in `deploy (eu) / go`.
+    pub full_name: String,
+    /// `github.run_number` of its run.
+    pub build: u64,
+    /// `github.run_attempt` of its run. For a rollback, that of the run which it repeats, if that is known.
+    pub attempt: u32,
+    /// The inputs of the dispatch, and those of the job's called workflow.
+    pub inputs: BTreeMap<String, String>,
+    /// The matrix values of the job, and of the jobs that call its workflow.
+    pub matrix: BTreeMap<String, String>,
+    /// The checkouts that have another commit than the run's.
+    pub checkouts: Vec<CheckoutView>,
+    /// Set if the job has no artifact, and has checked out only this commit of its repository in place of the run's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+}
+
+impl DeploymentRecord {
+    /// Names the run, as in `build 3` or `build 3, attempt 2`.
+    #[must_use]
+    pub fn describe_build(&self) -> String {
+        match self.attempt {
+            attempt @ 2.. => format!("build {}, attempt {attempt}", self.build),
+            _ => format!("build {}", self.build),
+        }
+    }
+
+    /// Returns the matrix values, the inputs and the checkouts, as in `region=eu` or `acme/lib@v1 at 0123abc`.
+    #[must_use]
+    pub fn describe_values(&self) -> Vec<String> {
+        let inputs = self.inputs.iter().filter(|(name, value)| self.matrix.get(*name) != Some(*value));
+        let values = self.matrix.iter().chain(inputs).filter(|(_, value)| !value.is_empty());
+        let values = values.map(|(name, value)| format!("{name}={value}"));
+        values.chain(self.checkouts.iter().map(CheckoutView::describe)).collect()
+    }
+}
+
+/// A commit that a job has checked out.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct CheckoutView {
+    /// `OWNER/NAME`; null for the run's own repository.
+    pub repository: Option<String>,
+    /// The `ref` that the step gave; may be empty.
+    #[serde(rename = "ref")]
+    pub git_ref: String,
+    /// Full id of the commit.
+    pub commit: String,
+}
+
+impl CheckoutView {
+    fn describe(&self) -> String {
+        let git_ref = self.git_ref.strip_prefix("refs/heads/").unwrap_or(&self.git_ref);
+        let git_ref = Some(git_ref).filter(|name| !name.is_empty() && !self.commit.starts_with(name));
+        let place = Vec::from_iter(self.repository.as_deref().into_iter().chain(git_ref)).join("@");
+        let place = if place.is_empty() { "checkout" } else { &place };
+        format!("{place} at {:.7}", self.commit)
+    }
 }
 
 /// What a rollback repeats, and why.
@@ -94,7 +167,7 @@ pub struct DeploymentFate {
 pub struct DeploymentPreview {
     /// Name of the environment.
     pub environment: String,
-    /// The job's commit, with its checks.
+    /// The commit that the job would deploy, with its checks.
     pub verdict: super::VerdictView,
     /// The environment's last successful deployment; null if none is on record.
     pub current: Option<DeploymentView>,
@@ -111,6 +184,9 @@ pub struct DeploymentPreview {
     /// The outputs that the job gets from the jobs that it needs, by `JOB.NAME`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, String>,
+    /// What the job would deploy. Its checkouts are known only for a rollback.
+    #[serde(default)]
+    pub record: DeploymentRecord,
 }
 
 /// How one commit differs from another.

@@ -3,6 +3,7 @@
 //! Domain types are never exposed directly, so that the core can change without changing the API.
 
 mod actors;
+mod approvers;
 mod attempts;
 mod audit;
 mod backups;
@@ -63,6 +64,7 @@ mod workflow_policies;
 mod workflows;
 
 pub use actors::{ActorState, ActorView};
+pub use approvers::{describe_missing_approver, describe_unable_reviewers};
 pub use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
 pub use audit::AuditView;
@@ -79,8 +81,8 @@ pub use connections::{
 pub use deletion::Deleted;
 pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
 pub use deployments::{
-    CommitChanges, CommitList, CommitView, DeploymentFate, DeploymentPreview, DeploymentView,
-    DeploymentWarning, NO_APPROVER, RollbackView,
+    CheckoutView, CommitChanges, CommitList, CommitView, DeploymentFate, DeploymentPreview, DeploymentRecord,
+    DeploymentView, DeploymentWarning, RollbackView,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use events::EventView;

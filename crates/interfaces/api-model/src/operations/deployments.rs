@@ -7,6 +7,8 @@ use crate::page::Page;
 
 operation! {
     /// List the jobs of a repository that have an environment, newest first
+    ///
+    /// Unfinished jobs come first. The others follow by the time of their end, whatever the order of their runs.
     ListDeployments: GET "/v1/deployments/{repo}" { repo: String },
     access: Read,
     limited_tokens: true,
@@ -37,8 +39,9 @@ operation! {
 operation! {
     /// Roll an environment back to a deployment
     ///
-    /// A new run repeats the job and those that need it, with the same artifacts and outputs. It changes no other
-    /// environment and no status, and starts no workflow. A conflict if one of the artifacts is gone.
+    /// A new run repeats the job and those that need it, with the same inputs, commits, artifacts and outputs. It
+    /// changes no other environment and no status, and starts no workflow. A conflict if an artifact or a commit is
+    /// gone.
     RollBack: POST "/v1/jobs/{job}/rollback" { job: String },
     access: Submit,
     limited_tokens: true,

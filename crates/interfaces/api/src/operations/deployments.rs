@@ -4,16 +4,20 @@ mod changes;
 mod setbacks;
 mod warnings;
 
-use domain::{JobId, Run, RunId};
+use std::collections::BTreeSet;
+
+use cluster_state::RollbackPlan;
+use domain::{JobId, Material, Rollback, Run, RunId};
 
 use self::warnings::Warning;
 use super::runs::created_run;
 use crate::call::Call;
-use crate::dto::{CreatedRun, DeploymentPreview, DeploymentView, DeploymentWarning};
+use crate::dto::{CreatedRun, DeploymentPreview, DeploymentRecord, DeploymentView, DeploymentWarning};
 use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::{Code, Problem};
-use crate::query::Runs;
+use crate::query::{RunQueries, Runs};
+use crate::services::Api;
 pub use api_model::operations::deployments::{ListDeployments, PreviewDeployment, RollBack};
 
 endpoint!(ListDeployments => list_deployments);
@@ -31,6 +35,9 @@ endpoint!(PreviewDeployment => preview_deployment);
 async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<DeploymentPreview, Problem> {
     let (id, queries) = call.path_job().await?;
     let plan = call.params().rollback.is_true()?.then(|| queries.plan_rollback(id)).transpose()?;
+    if let Some(plan) = &plan {
+        Box::pin(check_commits(call.api, &queries, id.run, &plan.rollback)).await?;
+    }
     let id = queries.job_with_environment(id).unwrap_or(id);
     let (job, run) =
         queries.job(id).zip(queries.run(id.run)).ok_or_else(|| Problem::not_found("job", &id))?;
@@ -45,10 +52,18 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
     };
     let runs = call.runs();
     let state = runs.environment_state(repo, name).await?.unwrap_or_default();
-    let (verdict, of_commit) = runs.verdict_view(repo, run.event.commit.clone()).await?;
+    let is_repeated = plan.is_some() || queries.reruns_as_rollback(id);
+    let record = planned_record(&queries, id, is_repeated);
+    let commit = record.commit.as_ref().unwrap_or(&run.event.commit);
+    let (verdict, of_commit) = runs.verdict_view(repo, commit.clone()).await?;
     let changes = match &state.current {
         _ if !queries.is_deploying_job(id) => None,
-        Some(current) => Some(Box::pin(changes::between(call.api, repo, current, &run.event)).await),
+        Some(current) => {
+            // What a job checks out is known only for a rollback. Otherwise only the runs' commits are comparable.
+            let deployed = if is_repeated { current.deployed_commit() } else { current.commit.as_str() };
+            let from = (current.git_ref.as_str(), deployed);
+            Some(Box::pin(changes::between(call.api, repo, from, (&run.event.git_ref, commit))).await)
+        }
         None => state.is_current_deleted.then_some(Err(changes::Error::DeletedRun)),
     };
     let rollback = plan.as_ref().map(|plan| &plan.rollback).or(run.rollback.as_deref());
@@ -61,12 +76,15 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
     let is_meant = rollback.is_some() && !is_overtaken;
     all.extend(of_changes.filter(|warning| !is_meant || !matches!(warning, Warning::GoesBack { .. })));
     all.extend(warnings::about_others(&queries, id, run, &state));
-    all.extend(queries.lacks_approver(id, plan.is_some()).then_some(Warning::NoApprover));
+    all.extend(queries.missing_approver(id, plan.is_some()).map(Warning::NoApprover));
     if plan.is_none() && job.outcome().is_some() {
         let (environments, followers) = queries.side_effects_of_rerun(id);
         all.extend((!environments.is_empty()).then_some(Warning::OtherEnvironments(environments)));
         all.extend((!followers.is_empty()).then_some(Warning::StartsFollowers(followers)));
     }
+    all.extend(about_variables(&queries, plan.as_ref(), run));
+    let refs = queries.checked_out_refs(id);
+    all.extend((!is_repeated && !refs.is_empty()).then_some(Warning::MovingRefs(refs)));
     if queries.is_deploying_job(id) && !matches!(changes, Some(Err(_))) {
         let candidate = setbacks::Candidate { api: call.api, repo, event: &run.event, environment: &state };
         let head = queries.head_of_branch(run).filter(|_| rollback.is_none());
@@ -75,7 +93,7 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
     }
     all.sort();
 
-    let started = plan.iter().flat_map(|plan| &plan.jobs).filter_map(|id| queries.job(*id));
+    let started = plan.iter().flat_map(|plan| &plan.jobs);
     Ok(DeploymentPreview {
         environment: name.to_owned(),
         verdict,
@@ -83,9 +101,55 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
         changes: changes.and_then(Result::ok),
         warnings: all.iter().map(Warning::view).collect(),
         rollback: rollback.map(Into::into),
-        starts: started.map(|job| job.name.to_string()).collect(),
+        starts: started.map(|id| queries.full_job_name(*id)).collect(),
         outputs: queries.needed_outputs(id),
+        record,
     })
+}
+
+/// Returns what a job would deploy. Only a rollback gets the commits that the job has checked out before.
+fn planned_record(queries: &RunQueries, id: JobId, is_rollback: bool) -> DeploymentRecord {
+    let record = queries.deployment_record(id);
+    if is_rollback { record } else { DeploymentRecord { checkouts: Vec::new(), commit: None, ..record } }
+}
+
+/// Warns of the changed variables of a planned rollback, or of one that has begun.
+fn about_variables(queries: &RunQueries, plan: Option<&RollbackPlan>, run: &Run) -> Option<Warning> {
+    let repeated = match plan {
+        Some(plan) => plan.jobs.clone(),
+        None => vec![run.rollback.as_ref()?.to],
+    };
+    let names = BTreeSet::from_iter(repeated.into_iter().flat_map(|id| queries.changed_variables(id)));
+    (!names.is_empty()).then_some(Warning::VariablesChanged(names))
+}
+
+/// Fails if a commit that a rollback needs of its own repository is gone. Otherwise one job might deploy before the next
+/// one finds that out. Only a job can ask for another repository, and it also reports a forge that does not answer.
+async fn check_commits(
+    api: &Api,
+    queries: &RunQueries,
+    run: RunId,
+    rollback: &Rollback,
+) -> Result<(), Problem> {
+    let Some((repo, run)) = queries.run(run).and_then(|run| Some((run.repo?, run))) else { return Ok(()) };
+    // A node makes the merge of a pull request itself.
+    let is_merge =
+        |one: &Material| run.event.merge.as_deref().is_some_and(|merge| merge.commit == one.digest);
+    let all = rollback.checkouts.iter().flat_map(|job| &job.list);
+    let own = all.filter(|one| one.repository_and_ref().0 == Material::OWN_REPOSITORY && !is_merge(one));
+    let commits =
+        Vec::from_iter(BTreeSet::from_iter(own.map(|one| (one.resolved_ref(), one.digest.as_str()))));
+    if commits.is_empty() {
+        return Ok(());
+    }
+
+    match changes::fetch(api, repo, &commits).await {
+        Err(changes::Error::Git(git::Error::NoSuchCommit { wanted: Some(commit), .. })) => Err(Problem::new(
+            Code::Conflict,
+            format!("cannot roll back: the repository no longer has the deployment's commit {commit}"),
+        )),
+        _ => Ok(()),
+    }
 }
 
 async fn about_setbacks(
@@ -106,6 +170,12 @@ endpoint!(RollBack => roll_back);
 async fn roll_back(call: &Call<'_, RollBack>) -> Result<CreatedRun, Problem> {
     let to = call.visible_path_job().await?;
     call.api.admit_new_jobs()?;
+    // The command makes the plan again, and gives all other refusals.
+    let queries = call.runs().find_available(&[to.run]).await;
+    if let Ok(plan) = queries.plan_rollback(to) {
+        Box::pin(check_commits(call.api, &queries, to.run, &plan.rollback)).await?;
+    }
+
     let command = state_machine::StartRollback {
         id: RunId::from_parts(clock::now(), rand::random()),
         to,

@@ -3,7 +3,7 @@
 pub(crate) mod review;
 
 use api::Problem;
-use api::dto::{DeploymentView, EnvironmentView};
+use api::dto::{DeploymentRecord, DeploymentView, EnvironmentView};
 use api::operations::deployments::ListDeployments;
 use api::query::{EnvironmentState, RunQueries};
 use cluster_state::HoldReason;
@@ -22,6 +22,7 @@ use crate::visit::{Visit, non_empty, url};
 /// A workflow can name a new environment for each pull request.
 const MAX_TILES: usize = 24;
 const MAX_OPEN_ROWS: usize = 4;
+const MAX_VALUES: usize = 30;
 const ROWS_PER_PAGE: usize = 30;
 
 pub(super) fn url_of(repo: &str, environment: &str) -> String {
@@ -64,19 +65,40 @@ fn title(deployment: &DeploymentView) -> String {
     shorten(if deployment.title.is_empty() { &deployment.name } else { &deployment.title }, 120)
 }
 
-/// Renders a deployment's title, commit and people.
+/// Renders the matrix values, inputs and checkouts that tell a deployment from others.
+pub(crate) fn record_values(record: &DeploymentRecord) -> Markup {
+    let all = record.describe_values();
+    html! {
+        @if !all.is_empty() {
+            div.muted {
+                @for value in all.iter().take(MAX_VALUES) { code { (shorten(value, 120)) } " " }
+                @if all.len() > MAX_VALUES { "and " (all.len() - MAX_VALUES) " more" }
+            }
+        }
+    }
+}
+
+/// Names a deployment in a few words, as in "0123abc (build 3)".
+fn label(one: &DeploymentView) -> String {
+    format!("{} ({})", short_commit(one.deployed_commit()), one.record.describe_build())
+}
+
+/// Renders a deployment's title, record and people.
 fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
     html! {
         a.name href={ "/jobs/" (one.job) } { (title(one)) }
         div.muted {
-            (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) }
-            @if !one.name.eq_ignore_ascii_case(&one.environment) { " · " (shorten(&one.name, 40)) }
+            (repo.commit_link(one.deployed_commit())) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) }
+            " · " (one.record.describe_build())
+            @if one.record.commit.is_some() { ", started for " (repo.commit_link(&one.commit)) }
+            @if !one.record.full_name.eq_ignore_ascii_case(&one.environment) { " · " (shorten(&one.record.full_name, 80)) }
             @if !one.sender.is_empty() { " · " @if one.rollback.is_some() { "rollback " } "by " (one.sender) }
             @if let Some(rollback) = one.rollback.as_ref().filter(|it| !it.reason.is_empty()) { ": “" (rollback.reason) "”" }
             @if let Some(name) = &one.approved_by { " · approved by " (name) }
             @if let Some(comment) = &one.comment { ": “" (comment) "”" }
             @if let Some(at) = one.finished_at { " · " (repo.visit.time(at)) }
         }
+        (record_values(&one.record))
         @if one.has_failed_check { div.error { "A check after this deployment has failed." } }
         // A rejection is shown as the job's reason.
         @if let Some(fate) = one.fate.as_ref().filter(|fate| fate.code != "rejected") {
@@ -93,6 +115,11 @@ pub(crate) fn reviewer_name(principal: &str) -> String {
         Some((_, name)) => name.to_owned(),
         None => principal.to_owned(),
     }
+}
+
+/// Renders the reviewers that cannot approve, and whether anybody is left who can.
+pub(crate) fn reviewer_warnings(rules: &EnvironmentView) -> Markup {
+    html! { @for warning in &rules.warnings { p.notice.held { span { (crate::html::text::capitalized(warning)) "." } } } }
 }
 
 fn describe_rules(rules: &EnvironmentView) -> Markup {
@@ -119,7 +146,8 @@ impl DeploymentsPage<'_> {
     }
 
     fn deploy_button(&self, one: &DeploymentView, label: &str) -> Markup {
-        let Some(job) = job_of(one).filter(|_| self.repo.has_right(Right::Submit)) else { return html! {} };
+        let is_offered = self.repo.has_right(Right::Submit) && one.rollback_refusal.is_none();
+        let Some(job) = job_of(one).filter(|_| is_offered) else { return html! {} };
         html! { a.button href={ "/jobs/" (job) "/rollback" } { (label) } }
     }
 
@@ -131,8 +159,12 @@ impl DeploymentsPage<'_> {
 
     fn tile(&self, state: &EnvironmentState) -> Markup {
         let repo = self.repo;
-        let rules =
-            self.queries.environment(repo.id, &state.name).map(|one| self.queries.environment_view(one));
+        let stored = self.queries.environment(repo.id, &state.name);
+        let rules = stored.map(|one| self.queries.environment_view(repo.id, one));
+        let newer = state.previous.as_ref().filter(|_| state.has_gone_back);
+        // After an older run was approved late, one button does for both.
+        let target =
+            state.rollback_target.as_ref().filter(|one| newer.is_none_or(|newer| newer.job != one.job));
         html! {
             section.card.environment {
                 h2 { a.name href=(url_of(repo.name.as_str(), &state.name)) { (shorten(&state.name, 60)) } }
@@ -142,11 +174,15 @@ impl DeploymentsPage<'_> {
                         @if let Some(address) = &current.url { a href=(address) rel="noreferrer" { (shorten(address, 80)) } }
                     } @else if state.is_current_deleted { span.muted { "The run of the last deployment was deleted." } }
                     @else { span.muted { "No successful deployment is on record." } }
-                    @if let Some(newer) = state.previous.as_ref().filter(|_| state.has_gone_back) {
-                        p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(&newer.commit)) " was here before." } }
+                    @if let Some(newer) = newer {
+                        p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(newer.deployed_commit())) " (" (newer.record.describe_build()) ") was here before." } }
                     }
+                    @if let Some((one, why)) = target.and_then(|one| Some((one, one.rollback_refusal.as_ref()?))) {
+                        p.muted { "It cannot go back to " (label(one)) ": " (why) "." }
+                    }
+                    @if let Some(rules) = &rules { (reviewer_warnings(rules)) }
                     @if let Some(broken) = &state.broken {
-                        p.notice.failed { span { "It may be half changed: " a href={ "/jobs/" (broken.job) } { (shorten(&broken.name, 40)) } " did not succeed for " (repo.commit_link(&broken.commit)) "." } }
+                        p.notice.failed { span { "It may be half changed: " a href={ "/jobs/" (broken.job) } { (shorten(&broken.record.full_name, 80)) } " did not succeed for " (repo.commit_link(&broken.commit)) "." } }
                     }
                 }
                 @if !state.open.is_empty() {
@@ -159,12 +195,8 @@ impl DeploymentsPage<'_> {
                 }
                 div.more.actions {
                     span.grow { @if let Some(rules) = &rules { (describe_rules(rules)) } @else { "It has no rules." } }
-                    @if let Some(newer) = state.previous.as_ref().filter(|_| state.has_gone_back) {
-                        (self.deploy_button(newer, &format!("Return to {}", short_commit(&newer.commit))))
-                    }
-                    @if let Some(older) = &state.rollback_target {
-                        (self.deploy_button(older, &format!("Roll back to {}", short_commit(&older.commit))))
-                    }
+                    @if let Some(newer) = newer { (self.deploy_button(newer, &format!("Return to {}", label(newer)))) }
+                    @if let Some(older) = target { (self.deploy_button(older, &format!("Roll back to {}", label(older)))) }
                 }
             }
         }
@@ -183,6 +215,7 @@ impl DeploymentsPage<'_> {
                 div.grow {
                     a href=(url_of(self.repo.name.as_str(), &one.environment)) { (shorten(&one.environment, 60)) } " · " (describe(self.repo, one))
                     @if let Some(reason) = self.failure_reason(one) { div.error[self.status(one).is_failure()] { (shorten(&reason, 300)) } }
+                    @if let Some(why) = one.rollback_refusal.as_ref().filter(|_| !one.is_current) { div.muted { "It cannot be repeated: " (shorten(why, 300)) "." } }
                 }
                 @if one.is_current { (Status::Succeeded.pill_with("Current")) }
                 @else if one.status == "succeeded" { (self.deploy_button(one, "Deploy again")) }

@@ -1,6 +1,6 @@
 //! The page that answers "is this safe to deploy?", before somebody approves a job, reruns it or rolls back to it.
 
-use api::dto::{CommitList, DeploymentPreview, dispatch_inputs};
+use api::dto::{CommitList, DeploymentPreview};
 use api::operations::deployments::PreviewDeployment;
 use api::query::RunQueries;
 use api::{Answer, Code, Problem};
@@ -9,11 +9,9 @@ use common::text::{count, shorten};
 use domain::{JobId, Right, Run};
 use maud::{Markup, html};
 
-use super::{describe, describe_rules, url_of};
+use super::{describe, describe_rules, record_values, url_of};
 use crate::actions;
-use crate::fragments::{
-    cause, inputs, job_name, job_status, repo_name, run_link, run_title, short_commit, short_ref,
-};
+use crate::fragments::{cause, inputs, job_status, repo_name, run_link, run_title, short_commit, short_ref};
 use crate::html::text::capitalized;
 use crate::html::widgets::{answer, card, omitted_count};
 use crate::html::{Page, Section, Status};
@@ -73,9 +71,9 @@ impl<'a> Review<'a> {
         Ok(Some(Self { repo, queries, job, run, decision, preview }))
     }
 
-    /// Returns what a decision rests on: the environment's commit, and the codes of the warnings.
+    /// Returns what a decision rests on: the environment's deployment, and the codes of the warnings.
     fn facts(&self) -> Vec<&str> {
-        let current = self.preview.current.as_ref().map_or("nothing", |current| &current.commit);
+        let current = self.preview.current.as_ref().map_or("nothing", |current| &current.job);
         self.preview.warnings.iter().map(|warning| warning.code.as_str()).chain([current]).collect()
     }
 
@@ -83,7 +81,7 @@ impl<'a> Review<'a> {
     async fn render(&self, outdated: Option<&Form>) -> Page {
         let Self { repo, queries, run, preview, .. } = self;
         let environment = shorten(&preview.environment, 60);
-        let commit = short_commit(&run.event.commit);
+        let commit = short_commit(&preview.verdict.commit);
         let title = match self.decision {
             _ if queries.job_with_environment(self.job).is_none_or(|job| !queries.is_deploying_job(job)) => {
                 format!("Run {commit} with the secrets of {environment}?")
@@ -103,22 +101,24 @@ impl<'a> Review<'a> {
             @if outdated.is_some() {
                 p.notice.held role="alert" { "Nothing was started, because something has changed since you opened this page. Read it, and decide again." }
             }
-            (self.summary())
+            // The preview of a refused rollback is that of a rerun, which nobody has asked for.
+            @if self.decision != Decision::RollBack || !preview.starts.is_empty() { (self.summary()) }
             div.card.change {
                 div {
                     h2 { "Now in " (environment) }
                     @if let Some(current) = &preview.current { (describe(repo, current)) } @else { "No successful deployment is on record." }
                 }
                 div {
-                    h2 { "After the job “" (queries.job(self.job).map_or("", job_name)) "”" }
+                    h2 { "After the job “" (shorten(&preview.record.full_name, 120)) "”" }
                     b { (run_title(run)) }
                     div.muted {
-                        (repo.commit_link(&run.event.commit)) " " span.tag { (shorten(short_ref(&run.event.git_ref), 40)) }
+                        (repo.commit_link(&preview.verdict.commit)) " " span.tag { (shorten(short_ref(&run.event.git_ref), 40)) }
                         " · " (run_link(queries, self.job.run)) " · " (cause(queries, run)) " · " (repo.visit.time(run.created_at.0))
                     }
+                    (record_values(&preview.record))
                 }
             }
-            (inputs(&dispatch_inputs(&run.event)))
+            (inputs(&preview.record.inputs))
             @if let Some(why) = self.obstacle() { p #obstacle.notice.waiting { span { (why) } } }
             @else { (self.form(outdated)) }
             div.columns {
@@ -136,7 +136,13 @@ impl<'a> Review<'a> {
     }
 
     fn goes_back(&self) -> bool {
-        self.preview.changes.as_ref().is_none_or(|changes| changes.removed.total > 0)
+        let DeploymentPreview { changes, current, record, .. } = &self.preview;
+        let is_earlier_build = current.as_ref().is_some_and(|current| {
+            (record.build, record.attempt) < (current.record.build, current.record.attempt)
+        });
+        changes
+            .as_ref()
+            .is_none_or(|changes| changes.removed.total > 0 || changes.added.total == 0 && is_earlier_build)
     }
 
     fn summary(&self) -> Markup {
@@ -149,7 +155,7 @@ impl<'a> Review<'a> {
         let details = html! {
             @for warning in warnings { p { (capitalized(&warning.message)) "." } }
             @match changes.as_ref().map(|changes| (changes.added.total, changes.removed.total)) {
-                Some((0, 0)) => p { "This commit is in " (environment) " already." },
+                Some((0, 0)) => p { "This commit is in " (environment) " already, but inputs and files may differ." },
                 Some((added, 0)) => p { "This moves " (environment) " forward by " (count(added as usize, "commit")) "." },
                 Some((0, removed)) if rollback.is_some() => p { "This rollback removes " (count(removed as usize, "commit")) " from " (environment) "." },
                 _ => {},
@@ -161,7 +167,7 @@ impl<'a> Review<'a> {
 
     fn rules(&self) -> Markup {
         let rules = self.queries.environment(self.repo.id, &self.preview.environment);
-        html! { @if let Some(rules) = rules { (describe_rules(&self.queries.environment_view(rules))) } }
+        html! { @if let Some(rules) = rules { (describe_rules(&self.queries.environment_view(self.repo.id, rules))) } }
     }
 
     /// Says why the visitor cannot decide anything here.

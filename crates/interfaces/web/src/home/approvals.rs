@@ -8,6 +8,7 @@ use domain::{JobId, RunId};
 use maud::{Markup, html};
 
 use super::MAX_ROWS;
+use crate::deployments::record_values;
 use crate::fragments::{cause, job_name, run_label, run_title, short_commit};
 use crate::html::Status;
 use crate::html::text::capitalized;
@@ -57,13 +58,17 @@ fn row(
     warnings: &Markup,
 ) -> Option<Markup> {
     let run = queries.run(id)?;
-    let what = match job.and_then(|job| queries.job(job)) {
-        Some(job) => match job.environment.as_deref() {
-            Some(environment) if job_name(job).to_lowercase().contains(&environment.to_lowercase()) => {
+    let record = job.map(|job| queries.deployment_record(job));
+    let what = match job.and_then(|job| queries.job(job)).zip(record.as_ref()) {
+        Some((job, record)) => match job.environment.as_deref() {
+            Some(environment)
+                if job.group.is_none()
+                    && job_name(job).to_lowercase().contains(&environment.to_lowercase()) =>
+            {
                 format!("deploy to {environment}")
             }
-            Some(environment) => format!("{} to {environment}", job_name(job)),
-            None => job_name(job).to_owned(),
+            Some(environment) => format!("{} to {environment}", record.full_name),
+            None => record.full_name.clone(),
         },
         None => run.name.to_string(),
     };
@@ -78,8 +83,9 @@ fn row(
                     (label) " · " b { (shorten(&what, 100)) } " · " (cause(queries, run))
                     @if let Some(pull) = run.event.pull_request() { " · #" (pull.number) }
                     @if let Some(tag) = run.event.git_ref.strip_prefix("refs/tags/") { " · tag " (shorten(tag, 100)) }
-                    " · " code { (short_commit(&run.event.commit)) } " · " (visit.time(run.created_at.0))
+                    " · " code { (short_commit(record.as_ref().and_then(|it| it.commit.as_deref()).unwrap_or(&run.event.commit))) } " · " (visit.time(run.created_at.0))
                 }
+                @if let Some(record) = &record { (record_values(record)) }
             }
             a.button href=(job.map_or_else(|| format!("/runs/{id}"), |job| format!("/jobs/{job}/approve"))) aria-label={ "Review " (label) } { "Review" }
         }

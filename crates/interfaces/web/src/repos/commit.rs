@@ -67,7 +67,7 @@ async fn environments_with(
     }
     let names = Vec::from_iter(names.into_iter().take(MAX_ENVIRONMENTS));
     let current = repo.visit.runs().current_deployments(repo.id, &names).await?;
-    Ok(current.into_iter().filter(|one| one.commit == commit).map(|one| one.environment).collect())
+    Ok(current.into_iter().filter(|one| one.deployed_commit() == commit).map(|one| one.environment).collect())
 }
 
 /// `path` is the repository's name and the number.

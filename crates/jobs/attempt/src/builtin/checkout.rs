@@ -17,7 +17,7 @@ use workflow::Remote;
 use super::credentials::{Credentials, PushConfig};
 use super::error::{CheckoutError, InvalidInput};
 use super::inputs::{ActionInputs, check_inputs};
-use super::{fork_guard, source_trust};
+use super::{fork_guard, recorded_checkout, source_trust};
 use crate::job_files::{self, JobFiles};
 use crate::machine::files::CheckoutPlan;
 use crate::machine::step::{RawInputs, StepContext};
@@ -77,7 +77,7 @@ impl CheckoutRequest {
                 user: text("ssh-user"),
                 known_hosts: text("ssh-known-hosts"),
             },
-            persist: !inputs.has("persist-credentials") || inputs.is_true("persist-credentials"),
+            persist: persists_credentials(inputs.0.iter().map(|(name, value)| (name, value))),
             path: text("path"),
             git_ref: text("ref"),
             depth: match inputs.get("fetch-depth") {
@@ -101,7 +101,7 @@ impl CheckoutRequest {
 
     /// Returns the name under which the checkout is recorded, such as `self` or `acme/lib@v1`.
     fn source_name(&self) -> String {
-        let repository = if self.repository.is_empty() { "self" } else { &self.repository };
+        let repository = if self.repository.is_empty() { Material::OWN_REPOSITORY } else { &self.repository };
         if self.git_ref.is_empty() { repository.to_owned() } else { format!("{repository}@{}", self.git_ref) }
     }
 
@@ -109,6 +109,12 @@ impl CheckoutRequest {
     pub fn persisted_credentials(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
     }
+}
+
+/// Returns whether a checkout with these inputs leaves its token or key for later steps.
+pub(crate) fn persists_credentials<'a>(inputs: impl IntoIterator<Item = (&'a String, &'a String)>) -> bool {
+    let stated = inputs.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("persist-credentials"));
+    stated.is_none_or(|(_, value)| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Converts a relative or absolute `path` to a normalized path relative to the workspace. Fails if the path
@@ -174,6 +180,7 @@ pub(super) async fn run(
         .prepare(ctx, files, web.as_ref().unwrap_or(&url), &request.path)
         .await?;
     let name = request.source_name();
+    let recorded = recorded_checkout::find(ctx, &name)?;
     let asked_ref = request.git_ref.clone();
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
@@ -188,9 +195,7 @@ pub(super) async fn run(
     let (wanted_ref, wanted_commit) = match (git_ref.is_empty() || merge.is_some(), is_commit_id(&commit)) {
         (true, _) => (ctx.event.git_ref.clone(), ctx.event.commit.clone()),
         (false, true) => (String::new(), commit),
-        (false, false) => {
-            pinned_source(ctx, &name).map_or((git_ref, String::new()), |at| (at.git_ref, at.commit))
-        }
+        (false, false) => recorded.clone().map_or((git_ref, String::new()), |at| (at.git_ref, at.commit)),
     };
     let node = &ctx.node;
     let credential_scope = repo.credential_scope(&ctx.event, &url.repository());
@@ -222,7 +227,11 @@ pub(super) async fn run(
             node.mirrors.ensure_merge(&source, merge).await?;
             ResolvedRef { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
         }
-        None => node.mirrors.ensure_commit(&source).await?,
+        None => node
+            .mirrors
+            .ensure_commit(&source)
+            .await
+            .map_err(|error| fetch_error(error, recorded.as_ref()))?,
     };
     // An earlier job may have pushed a tag after this node fetched the commit.
     if (depth == 0 || tags)
@@ -270,7 +279,7 @@ pub(super) async fn run(
         large_files,
         removes_untracked: request.clean,
     };
-    job_files::checkout::write(ctx, files, plan).boxed().await?;
+    write(ctx, files, repo.name.as_str(), plan).await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
@@ -290,13 +299,23 @@ async fn record_source(
         .await
 }
 
-/// Returns what the original attempt has checked out under this name, if this one is a rebuild.
-fn pinned_source(ctx: &StepContext, name: &str) -> Option<ResolvedRef> {
-    let Material { digest: commit, resolved, .. } =
-        ctx.node.pinned(ctx.attempt, MaterialKind::Source, name)?;
-    // A ref has no `*`, unless a secret was masked in it.
-    let git_ref = resolved.find("@refs/").map(|at| &resolved[at + 1..]).filter(|name| !name.contains('*'));
-    Some(ResolvedRef { git_ref: git_ref.unwrap_or_default().to_owned(), commit })
+fn fetch_error(source: git::Error, recorded: Option<&ResolvedRef>) -> CheckoutError {
+    match recorded {
+        Some(recorded) => CheckoutError::RecordedCommit { commit: recorded.commit.clone(), source },
+        None => source.into(),
+    }
+}
+
+/// Says which commit the job gets, and writes its files.
+async fn write(
+    ctx: &StepContext,
+    files: &JobFiles,
+    repository: &str,
+    plan: CheckoutPlan,
+) -> Result<(), CheckoutError> {
+    let at = if plan.git_ref.is_empty() { String::new() } else { format!(" ({})", plan.git_ref) };
+    ctx.output.write_line(&format!("Checking out commit {} of {repository}{at}", plan.commit)).await;
+    Ok(job_files::checkout::write(ctx, files, plan).boxed().await?)
 }
 
 /// Returns the repository's web URL on its forge, if known.
@@ -323,7 +342,7 @@ async fn check_out_other_repository(
     let url = url.map_err(|source| CheckoutError::Url { input: "repository", source })?;
     let url = request.credentials.fetch_url(&url)?.unwrap_or(url);
     let repository = ActionRepository::new(url.clone(), Trust::Registered);
-    let pinned = pinned_source(ctx, &request.source_name());
+    let pinned = recorded_checkout::find(ctx, &request.source_name())?;
     let fetched = ctx.node.mirrors.fetch_other_repository(
         &repository,
         pinned.as_ref().map_or(&request.git_ref, |at| &at.commit),
@@ -333,7 +352,7 @@ async fn check_out_other_repository(
         git::Error::NoSuchCommit { wanted: None, .. } if request.credentials == Credentials::default() => {
             CheckoutError::NeedsCredentials(error)
         }
-        error => error.into(),
+        error => fetch_error(error, pinned.as_ref()),
     })?;
     let git_ref = pinned.map_or(git_ref, |at| at.git_ref);
     if fork_guard::is_fork_of_event(&ctx.node.replica.view(), &ctx.event, &request.repository) {
@@ -362,6 +381,6 @@ async fn check_out_other_repository(
         large_files: None,
         removes_untracked: request.clean,
     };
-    job_files::checkout::write(ctx, files, plan).boxed().await?;
+    write(ctx, files, &request.repository, plan).await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }

@@ -84,6 +84,11 @@ pub enum CheckoutError {
     CodeOfFork { what: String, event: EventKind },
     #[error("ref: {0} is on no branch and no tag, and this run is for a fork")]
     UnpublishedCommit(String),
+    /// Holds the name under which a checkout is recorded.
+    #[error("cannot roll back: the deployment has recorded no commit for the checkout {0:?}")]
+    NotRecorded(String),
+    #[error("cannot repeat the checkout of the recorded commit {commit}: {source}")]
+    RecordedCommit { commit: String, source: git::Error },
     #[error(transparent)]
     Access(#[from] git::AccessError),
     #[error(transparent)]

@@ -10,6 +10,7 @@ pub(crate) mod error;
 mod fork_guard;
 pub(crate) mod git_logins;
 pub(crate) mod inputs;
+mod recorded_checkout;
 mod source_trust;
 mod upload;
 

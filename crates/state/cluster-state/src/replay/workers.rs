@@ -1,6 +1,4 @@
-//! Keeps jobs from the workers of 0.4 and 0.5 that cannot run them. From release 0.7 on, every worker can run every job.
-
-use std::sync::Arc;
+//! Keeps jobs from the workers of 0.4 and 0.5 that cannot run them.
 
 use domain::replay::Preset;
 use domain::{Capability, JobDefinition, Release, Repo, Run};
@@ -10,8 +8,8 @@ use crate::ClusterState;
 const SHA1_DIGITS: usize = 40;
 
 impl ClusterState {
-    /// Returns the release that a node needs for a job of a run. None if every worker can run it.
-    pub(crate) fn release_needed_for(&self, run: &Run, job: &JobDefinition) -> Option<Release> {
+    /// Returns the release that a job needs for what the releases up to 0.6 have added.
+    pub(crate) fn old_release_needed_for(&self, run: &Run, job: &JobDefinition) -> Option<Release> {
         if !self.release.has(Capability::OlderWorkers) {
             return None;
         }
@@ -28,25 +26,6 @@ impl ClusterState {
         // On a node, edition 0.6 changes only the jobs of workflows that name an image.
         let has_container = run.repo.is_some() && job.image.is_some();
         let of_edition = if has_container { edition } else { edition.min(Preset::V0_5) }.release();
-        of_run
-            .max(of_rollback)
-            .max(of_shadow)
-            .max(of_warm_up)
-            .max(Some(of_edition))
-            .filter(|needed| *needed > self.release.oldest_worker())
-    }
-
-    /// Applies a changed edition or release to the jobs that may still be placed.
-    pub fn refresh_needed_releases(&mut self) {
-        let before = self.clone();
-        for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
-            for (id, job) in before.jobs_of(*id) {
-                let needed = before.release_needed_for(run, job);
-                if job.outcome().is_none() && *job.needed_release != needed {
-                    self.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).needed_release = needed);
-                    self.reservations.remove(&id);
-                }
-            }
-        }
+        of_run.max(of_rollback).max(of_shadow).max(of_warm_up).max(Some(of_edition))
     }
 }

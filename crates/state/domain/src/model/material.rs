@@ -51,6 +51,23 @@ pub struct Material {
 }
 
 impl Material {
+    /// What the name of a source has in place of the run's own repository.
+    pub const OWN_REPOSITORY: &str = "self";
+
+    /// Splits the name of a source into its repository and the `ref` that the step gave, which may be empty.
+    #[must_use]
+    pub fn repository_and_ref(&self) -> (&str, &str) {
+        self.name.split_once('@').unwrap_or((&self.name, ""))
+    }
+
+    /// Returns the full ref that a source was found at. Empty if it was named by its commit, or the ref has a secret.
+    #[must_use]
+    pub fn resolved_ref(&self) -> &str {
+        let git_ref = self.resolved.find("@refs/").map(|at| &self.resolved[at + 1..]);
+        // A ref has no `*`, unless a secret was masked in it.
+        git_ref.filter(|name| !name.contains('*')).unwrap_or_default()
+    }
+
     #[must_use]
     pub fn named(kind: MaterialKind, name: impl Into<String>) -> Self {
         Self { kind, name: name.into(), digest: String::new(), resolved: String::new() }

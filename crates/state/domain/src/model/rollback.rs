@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{JobId, Material};
+use crate::{JobId, Material, SinceFormat};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rollback {
@@ -16,6 +16,34 @@ pub struct Rollback {
     pub own_artifacts: Vec<Material>,
     /// What they have downloaded from other runs.
     pub foreign_artifacts: Vec<Material>,
+    /// What the repeated jobs have checked out. Has no entry for a job without a record.
+    pub checkouts: SinceFormat<7, Vec<JobCheckouts>>,
+    /// What the matrices and called workflows became that deploy, and that the rollback decides again.
+    pub decisions: SinceFormat<7, Vec<RecordedDecision>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct JobCheckouts {
+    /// The job's key. Its index may differ in the rollback.
+    pub key: String,
+    /// A job that has not succeeded may have ended before one of its checkouts.
+    pub has_succeeded: bool,
+    pub list: Vec<Material>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RecordedDecision {
+    /// The key of the job that was undecided.
+    pub key: String,
+    /// Sorted. Has no groups.
+    pub members: Vec<RecordedMember>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RecordedMember {
+    pub key: String,
+    /// The job's `inputs` and `matrix` contexts, as JSON.
+    pub values: String,
 }
 
 /// A rollback would get other files than its deployment had.
@@ -24,6 +52,11 @@ pub struct Rollback {
 pub struct LostArtifact(pub String);
 
 impl Rollback {
+    #[must_use]
+    pub fn checkouts_of(&self, key: &str) -> Option<&JobCheckouts> {
+        self.checkouts.iter().find(|job| job.key == key)
+    }
+
     /// Fails if the deployment had other contents under the name of this artifact.
     pub fn check_download(&self, wanted: &Material) -> Result<(), LostArtifact> {
         let all = self.own_artifacts.iter().chain(&self.foreign_artifacts);

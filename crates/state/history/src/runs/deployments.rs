@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
-use domain::{Job, JobForm, JobId, JobState, Outcome, RepoId, RunId};
+use domain::{Job, JobForm, JobId, JobState, Outcome, RepoId, RunId, Timestamp};
 
 use super::search::{Rows, Searcher};
 use super::sql::{job_value, number, repo_value, text};
@@ -32,17 +32,21 @@ impl Searcher<'_> {
         self,
         repo: RepoId,
         environment: Option<&str>,
-        end: Option<JobId>,
+        end: Option<(Timestamp, JobId)>,
         limit: usize,
     ) -> Rows<i64> {
         let rows = match environment {
             Some(_) => "FROM deployments INDEXED BY deployments_by_environment WHERE environment_key = ? AND",
-            None => "FROM deployments WHERE",
+            None => "FROM deployments INDEXED BY deployments_in_order WHERE",
         };
-        let select = |column| format!("SELECT {column} {rows} repo = ? AND id <= ? ORDER BY id DESC LIMIT ?");
-        let end = end.unwrap_or(JobId { run: RunId(u128::MAX), index: 0 });
+        let select = |column| {
+            format!(
+                "SELECT {column} {rows} repo = ? AND (ended_at, id) <= (?, ?) ORDER BY ended_at DESC, id DESC LIMIT ?"
+            )
+        };
+        let (time, job) = end.unwrap_or((Timestamp(u64::MAX), JobId { run: RunId(u128::MAX), index: 0 }));
         let mut values = Vec::from_iter(environment.map(text));
-        values.extend([repo_value(Some(repo)), job_value(end), number(limit as u64)]);
+        values.extend([repo_value(Some(repo)), number(time.0), job_value(job), number(limit as u64)]);
         let environments = BTreeSet::from_iter(self.column::<String>(&select("environment_key"), &values)?);
         let mut groups = self.column::<i64>(&select("grp"), &values)?;
         groups.extend(self.current_deployments(repo, environments)?);

@@ -66,9 +66,10 @@ pub(crate) const TABLES: &str = "
 
     CREATE TABLE deployments (
         repo BLOB NOT NULL, id BLOB NOT NULL, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE,
-        environment_key TEXT, succeeded_at INTEGER,
+        environment_key TEXT, succeeded_at INTEGER, ended_at INTEGER NOT NULL,
         PRIMARY KEY (repo, id)
     ) WITHOUT ROWID;
     CREATE INDEX deployments_by_group ON deployments (grp);
-    CREATE INDEX deployments_by_environment ON deployments (repo, environment_key, id);
+    CREATE INDEX deployments_in_order ON deployments (repo, ended_at, id);
+    CREATE INDEX deployments_by_environment ON deployments (repo, environment_key, ended_at, id);
     CREATE INDEX deployments_by_end ON deployments (repo, environment_key, succeeded_at);";

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use cluster_state::ClusterState;
-use domain::{DeliveryId, JobId, RepoId, Run, RunId, RunKey, TrustLevel};
+use domain::{DeliveryId, JobId, RepoId, Run, RunId, RunKey, Timestamp, TrustLevel};
 
 use super::rows::artifact_list;
 use crate::{RunFilter, Term};
@@ -20,12 +20,12 @@ pub enum RunQuery {
         ids: RangeInclusive<DeliveryId>,
         limit: usize,
     },
-    /// The newest deployments up to `end`, and the last success of each one's environment. Names of environments are
-    /// in lower case.
+    /// The deployments that have ended last, up to `end`, and the last success of each one's environment. Names of
+    /// environments are in lower case.
     Deployments {
         repo: RepoId,
         environment: Option<String>,
-        end: Option<JobId>,
+        end: Option<(Timestamp, JobId)>,
         limit: usize,
     },
     /// An environment's last successful deployment.

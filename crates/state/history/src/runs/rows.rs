@@ -29,7 +29,7 @@ pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Re
         for (id, delivery) in state.deliveries.iter() {
             insert.execute(params![repo_value(Some(delivery.repo)), id_value(id.0), group])?;
         }
-        let mut insert = connection.prepare_cached("INSERT INTO deployments VALUES (?, ?, ?, ?, ?)")?;
+        let mut insert = connection.prepare_cached("INSERT INTO deployments VALUES (?, ?, ?, ?, ?, ?)")?;
         for (id, job) in state.jobs.iter().filter(|(id, job)| is_deployment(&state, **id, job)) {
             let environment = job.environment.as_deref().map(str::to_lowercase);
             let succeeded_at = (job.outcome() == Some(Outcome::Succeeded)).then(|| number(job.finished_at.0));
@@ -38,7 +38,8 @@ pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Re
                 job_value(*id),
                 group,
                 environment,
-                succeeded_at
+                succeeded_at,
+                number(job.finished_at.0)
             ])?;
         }
     }

@@ -77,6 +77,7 @@ impl ApplyContext<'_> {
             return Err(invalid("jobs", format!("{total} jobs with those of this one, the limit is {max}")));
         }
         self.validate(&NewRun::new(id.run, "", jobs.to_vec(), specs.to_vec()))?;
+        self.state.check_rollback_decision(id, jobs)?;
         self.state.check_open_limits(run.repo, jobs.len().saturating_sub(1))?;
         let contexts = jobs.iter().map(NewJob::own_bytes).sum::<usize>();
         let bytes = contexts + self.spec_bytes(id, specs);

@@ -1,4 +1,4 @@
-//! Repeats an earlier deployment with the same files, and keeps it from changing other environments.
+//! Repeats an earlier deployment as it was recorded, and keeps it from changing other environments.
 
 use cluster_state::RerunScope;
 use domain::{JobId, KeyTarget, RerunOptions, Review, Right, RunId, Subject, invalid};

@@ -93,7 +93,10 @@ impl RunBuilder<'_> {
             *of_call = own.or(of_call.take());
         }
         // Store the contexts: the called workflow's outputs are evaluated with them when it has ended.
-        self.jobs[index].contexts = encode_contexts(&contexts)?;
+        // No expression can read `caller_matrix`. It tells the deployments of a matrix apart.
+        let matrix = variant.contexts.get("matrix").filter(|matrix| matches!(matrix, Value::Object(_)));
+        let matrix = matrix.map(|matrix| ("caller_matrix", matrix.clone()));
+        self.jobs[index].contexts = encode_contexts(&contexts.with(matrix))?;
         if let Some(secrets) = passed_secrets(call, &variant.contexts) {
             contexts.insert("secrets", secrets);
         }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use common::text::one_line;
-use domain::{Event, RepoId};
+use domain::RepoId;
 use git::{CommitRange, Mirrors, Source};
 use tokio::sync::Semaphore;
 
-use crate::dto::{CommitChanges, CommitList, CommitView, DeploymentView};
+use crate::dto::{CommitChanges, CommitList, CommitView};
 use crate::services::Api;
 
 const MAX_COMMITS: u64 = 50;
@@ -29,20 +29,23 @@ pub(super) enum Error {
     Git(#[from] git::Error),
 }
 
+/// Each commit comes after its ref.
 pub(super) async fn between(
     api: &Api,
     repo: RepoId,
-    current: &DeploymentView,
-    next: &Event,
+    current: (&str, &str),
+    next: (&str, &str),
 ) -> Result<CommitChanges, Error> {
-    if current.commit == next.commit {
+    let (_, from) = current;
+    let (_, to) = next;
+    if from == to {
         return Ok(CommitChanges::default());
     }
-    if let Ok(changes) = compare(&api.mirrors, repo, &current.commit, &next.commit).await {
+    if let Ok(changes) = compare(&api.mirrors, repo, from, to).await {
         return Ok(changes);
     }
-    fetch(api, repo, &[(&next.git_ref, &next.commit), (&current.git_ref, &current.commit)]).await?;
-    compare(&api.mirrors, repo, &current.commit, &next.commit).await
+    fetch(api, repo, &[next, current]).await?;
+    compare(&api.mirrors, repo, from, to).await
 }
 
 /// Fetches commits, each with its ref, that only other nodes may have built.

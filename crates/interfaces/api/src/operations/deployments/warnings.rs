@@ -6,7 +6,7 @@ use common::text::{count, shorten};
 use domain::{Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::changes;
-use crate::dto::{CommitChanges, DeploymentWarning, NO_APPROVER, VerdictView};
+use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
 use crate::query::{Checks, EnvironmentState, RunQueries, awaits_own_result};
 
 /// The most serious comes first. The sets hold the names of workflows.
@@ -17,11 +17,13 @@ pub(super) enum Warning {
     Diverges { environment: String, removed: u64 },
     BringsBack { has_newer: bool, commits: u64, reason: String },
     LeftBranch(String),
-    NoApprover,
+    NoApprover(String),
     HasRejectedCommit { commit: String, why: String },
     OtherEnvironments(BTreeSet<String>),
     StartsFollowers(BTreeSet<String>),
     ArtifactMissing,
+    MovingRefs(BTreeSet<String>),
+    VariablesChanged(BTreeSet<String>),
     UntrustedFiles(String),
     Rejected(String),
     ChecksUnfinished(BTreeSet<String>),
@@ -59,7 +61,7 @@ impl Warning {
                 ("brings_back", format!("this brings back {removed} that a rollback has removed{reason}"))
             }
             Self::LeftBranch(branch) => ("left_branch", format!("this commit is no longer on the branch {branch}")),
-            Self::NoApprover => ("no_approver", NO_APPROVER.to_owned()),
+            Self::NoApprover(why) => ("no_approver", why.clone()),
             Self::HasRejectedCommit { commit, why } => {
                 ("rejected_commit", format!("this includes commit {commit:.7}, which was rejected here: {why}"))
             }
@@ -72,6 +74,14 @@ impl Warning {
                 format!("a rerun also starts {}, which may deploy to other environments; a rollback does not", list(names)),
             ),
             Self::ArtifactMissing => ("artifact_missing", "the job downloads an artifact that its run lacks; if that has expired or was deleted, rerun all jobs".to_owned()),
+            Self::MovingRefs(names) => (
+                "moving_refs",
+                format!("a rerun checks out what {} has today; a rollback gets the recorded commit", list(names)),
+            ),
+            Self::VariablesChanged(names) => (
+                "variables_changed",
+                format!("a rollback gets today's variables, and these have changed since the deployment: {}", list(names)),
+            ),
             Self::UntrustedFiles(why) => {
                 ("untrusted_files", format!("the job may get untrusted files: {why}"))
             }
@@ -225,7 +235,7 @@ pub(super) fn about_others(
         .filter(|one| one.status != JobState::Held.as_str() || one.approved_by.is_some());
     all.extend(
         under_way
-            .find(|one| one.commit != run.event.commit)
+            .find(|one| one.job.parse::<JobId>().is_ok_and(|other| other.run != job.run))
             .map(|one| Warning::OtherDeployment(one.commit.clone())),
     );
     all.extend(environment.broken.iter().map(|one| Warning::LastFailed(one.commit.clone())));

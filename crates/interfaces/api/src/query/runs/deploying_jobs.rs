@@ -73,20 +73,6 @@ impl RunQueries {
         self.state.end_before_reviews(run)
     }
 
-    /// Returns whether nobody could approve a waiting job, or a rollback to it that the viewer starts.
-    pub(crate) fn lacks_approver(&self, id: JobId, is_new_rollback: bool) -> bool {
-        if !is_new_rollback {
-            return self.job(id).is_some_and(|job| job.outcome().is_none())
-                && self.state.approval_of(id).is_none()
-                && self.state.lacks_approver(id);
-        }
-        let environment =
-            self.job(id).zip(self.run(id.run)).and_then(|(job, run)| self.state.environment_of(job, run));
-        environment
-            .zip(self.viewer)
-            .is_some_and(|(rules, viewer)| self.state.lacks_approver_besides(rules, viewer))
-    }
-
     /// Returns the outputs of the jobs that a job or one of its groups needs, by `JOB.NAME`.
     pub(crate) fn needed_outputs(&self, id: JobId) -> BTreeMap<String, String> {
         let enclosing = self.state.job_and_enclosing_groups(id).filter_map(|id| self.job(id));
@@ -106,8 +92,7 @@ impl RunQueries {
     /// Returns the other environments that the rerun of a job would deploy to, and the workflows that would follow it.
     pub(crate) fn side_effects_of_rerun(&self, id: JobId) -> (BTreeSet<String>, BTreeSet<String>) {
         let scope = RerunScope::Job(id.index);
-        let stands_alone =
-            self.state.rollback_of(id.run).is_some() || self.state.implied_rollback(id.run, scope).is_some();
+        let stands_alone = self.reruns_as_rollback(id);
         let (Some(run), Ok(jobs), false) =
             (self.run(id.run), self.jobs_to_rerun(id.run, scope), stands_alone)
         else {

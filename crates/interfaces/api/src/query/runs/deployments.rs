@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use domain::{Job, JobId, Outcome, RepoId, Right, Run, RunId, Subject, Timestamp};
+use domain::{Attempt, Job, JobId, Outcome, RepoId, Right, Run, RunId, RunKey, Subject, Timestamp};
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
@@ -26,9 +26,9 @@ pub struct EnvironmentState {
     pub is_current_deleted: bool,
     /// Where the next rollback would go: the last success that was neither rolled back nor failed a later check.
     pub rollback_target: Option<DeploymentView>,
-    /// The last success of another commit.
+    /// The last success that `current` does not repeat.
     pub previous: Option<DeploymentView>,
-    /// Whether `previous` had a later commit of the same branch, or a later tag, as after a rollback or a slow build.
+    /// Whether `previous` had a later build of the same branch, or of a tag, as after a rollback or a slow build.
     pub has_gone_back: bool,
     /// A deployment that has not succeeded, of the last run that has deployed or tried to.
     pub broken: Option<DeploymentView>,
@@ -55,8 +55,13 @@ impl Deployment<'_> {
 
     /// Orders deployments. Their ids do not, because an older run may be approved later.
     fn end(&self) -> (Timestamp, JobId) {
-        (self.job.finished_at, self.id)
+        position(self.id, self.job)
     }
+}
+
+/// Returns a deployment's place in the history. One that has not ended comes after all others.
+fn position(id: JobId, job: &Job) -> (Timestamp, JobId) {
+    (if job.outcome().is_some() { job.finished_at } else { Timestamp(u64::MAX) }, id)
 }
 
 impl Runs<'_> {
@@ -107,7 +112,7 @@ impl Runs<'_> {
         self.load(old).await?.scan(list).await
     }
 
-    /// Lists the deployments to one environment or to all, newest first.
+    /// Lists the deployments to one environment or to all, the last one first.
     pub(crate) async fn deployment_page(
         &self,
         repo: RepoId,
@@ -116,19 +121,31 @@ impl Runs<'_> {
     ) -> Result<Page<DeploymentView>, Problem> {
         let only = environment.map(|name| name.to_lowercase());
         let PageRequest { cursor, limit } = page;
+        let end = match cursor {
+            Some(id) => {
+                let queries = self.load(vec![RunQuery::Run(RunKey::Id(id.run))]).await?;
+                // The run may have been deleted since the last page. Its id still says when it began.
+                Some(queries.job(id).map_or((id.run.timestamp(), id), |job| position(id, job)))
+            }
+            None => None,
+        };
+
         let wanted = only.clone();
         // A run can stay in memory for longer than one that has deployed after it.
         let current_of_recent = move |queries: &RunQueries| {
             let recent = queries.deployments(repo, |key| wanted.as_deref().is_none_or(|only| only == key));
-            let listed = recent.filter(|one| cursor.is_none_or(|cursor| one.id < cursor)).take(limit);
+            let listed = recent.into_iter().filter(|one| end.is_none_or(|end| one.end() < end)).take(limit);
             current_of(repo, BTreeSet::from_iter(listed.map(|one| one.environment)))
         };
         let mut old = self.known.scan(current_of_recent).await?;
         // Later deployments decide the fates of those on this page.
         old.extend(cursor.map(|_| last_deployments(repo, only.clone())));
         // The cursor's own deployment is among those found.
-        old.push(RunQuery::Deployments { repo, environment: only.clone(), end: cursor, limit: limit + 2 });
-        self.load(old).await?.scan(move |queries| queries.deployment_page(repo, only.as_deref(), &page)).await
+        old.push(RunQuery::Deployments { repo, environment: only.clone(), end, limit: limit + 2 });
+        self.load(old)
+            .await?
+            .scan(move |queries| queries.deployment_page(repo, only.as_deref(), end, limit))
+            .await
     }
 }
 
@@ -141,18 +158,17 @@ fn current_of(repo: RepoId, keys: impl IntoIterator<Item = String>) -> Vec<RunQu
 }
 
 impl RunQueries {
-    /// Newest first. `is_wanted` gets an environment's name in lower case. Cost: O(jobs of the repository).
-    fn deployments(
-        &self,
-        repo: RepoId,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> impl Iterator<Item = Deployment<'_>> {
-        let named = self.state.runs_of([repo], Bound::Unbounded).flat_map(move |(run_id, run)| {
-            Vec::from_iter(self.jobs_with_environment(run_id, run)).into_iter().rev()
-        });
-        named.filter(move |one| {
+    /// The last one comes first. `is_wanted` gets an environment's name in lower case. Cost: O(jobs of the repository).
+    fn deployments(&self, repo: RepoId, is_wanted: impl Fn(&str) -> bool) -> Vec<Deployment<'_>> {
+        let named = self
+            .state
+            .runs_of([repo], Bound::Unbounded)
+            .flat_map(|(run_id, run)| self.jobs_with_environment(run_id, run));
+        let mut all = Vec::from_iter(named.filter(|one| {
             is_wanted(&one.environment) && history::is_deployment(&self.state, one.id, one.job)
-        })
+        }));
+        all.sort_by_key(|one| Reverse(one.end()));
+        all
     }
 
     /// Returns each environment's last success, unless a later one was deleted.
@@ -179,9 +195,10 @@ impl RunQueries {
         &self,
         repo: RepoId,
         only: Option<&str>,
-        page: &PageRequest<JobId>,
+        end: Option<(Timestamp, JobId)>,
+        limit: usize,
     ) -> Page<DeploymentView> {
-        let all = Vec::from_iter(self.deployments(repo, |key| only.is_none_or(|only| only == key)));
+        let all = self.deployments(repo, |key| only.is_none_or(|only| only == key));
         let current = self.current_deployments(repo, &all);
         let mut by_environment = BTreeMap::<&str, Vec<_>>::new();
         all.iter().for_each(|one| by_environment.entry(&one.environment).or_default().push(one));
@@ -190,16 +207,16 @@ impl RunQueries {
         };
         let targets = Vec::from_iter(current.iter().filter_map(target_of));
 
-        let listed = all.iter().filter(|one| page.cursor.is_none_or(|cursor| one.id < cursor));
+        let listed = all.iter().filter(|one| end.is_none_or(|end| one.end() < end));
         let view = |one: &Deployment<'_>| {
             let current = current.get(one.environment.as_str());
             DeploymentView {
                 is_current: current.is_some_and(|current| current.id == one.id),
                 is_previous: targets.contains(&one.id),
-                ..self.deployment_view(one, &by_environment[one.environment.as_str()])
+                ..self.view_with_refusal(one, &by_environment[one.environment.as_str()])
             }
         };
-        Page::take(page.limit, listed.map(|one| (one.id, view(one))))
+        Page::take(limit, listed.map(|one| (one.id, view(one))))
     }
 
     /// Returns whether `one` has the code of an earlier run than `other`. A rerun has the code of its first run.
@@ -207,22 +224,49 @@ impl RunQueries {
         self.first_run_id(one.id.run) < self.first_run_id(other.id.run)
     }
 
-    /// Returns the first rollback after a deployment, to an older one. Until release 0.5, a rollback was any rerun.
+    /// Returns whether `later` has put back what the environment had before `one`.
+    fn undoes(&self, later: &Deployment<'_>, one: &Deployment<'_>) -> bool {
+        let Some(rollback) = later.run.rollback.as_deref() else {
+            // Until release 0.5, a rollback was any rerun.
+            return later.run.rerun_of.is_some()
+                && later.run.event.commit != one.run.event.commit
+                && self.is_older(later, one);
+        };
+
+        // The order of runs decides only between rollbacks, or if the repeated run is gone.
+        let goes_back = match self.job(rollback.to).filter(|_| one.run.rollback.is_none()) {
+            Some(repeated) => repeated.finished_at < one.job.finished_at,
+            None => self.build_order(later) < self.build_order(one),
+        };
+        goes_back && !self.is_repeated_in(one.id, later.id.run)
+    }
+
+    /// Orders deployments by their first runs, and then by the attempts that they have their files from.
+    fn build_order(&self, one: &Deployment<'_>) -> (RunId, RunId) {
+        (self.first_run_id(one.id.run), self.origin_of(one.id.run))
+    }
+
+    /// Returns the first rollback that has undone a deployment.
     fn rollback_after<'a>(
         &self,
         one: &Deployment<'_>,
         own: &[&'a Deployment<'a>],
     ) -> Option<&'a Deployment<'a>> {
         let has_undone = |other: &&Deployment<'_>| {
-            other.run.rerun_of.is_some()
-                && other.has_succeeded()
-                && other.end() > one.end()
-                && other.run.event.commit != one.run.event.commit
-                && self.is_older(other, one)
+            other.has_succeeded() && other.end() > one.end() && self.undoes(other, one)
         };
         own.iter().copied().filter(has_undone).min_by_key(|other| other.end())
     }
 
+    /// A deployment that has failed before its first step has left the environment as it was.
+    fn has_run_and_ended(&self, one: &Deployment<'_>) -> bool {
+        let has_begun = |attempt: &Attempt| attempt.mark.is_some() || attempt.started_at.0 > 0;
+        one.has_succeeded()
+            || one.job.outcome().is_some()
+                && self.state.attempts_of(one.id).any(|(_, attempt)| has_begun(attempt))
+    }
+
+    /// `own` are the deployments to one environment, the last one first.
     fn rollback_target<'a>(
         &self,
         own: &[&'a Deployment<'a>],
@@ -230,22 +274,17 @@ impl RunQueries {
     ) -> Option<&'a Deployment<'a>> {
         // A deployment that has failed since may have changed the environment, so the current one is the last good one.
         let has_failed_since = |one: &&Deployment<'_>| {
-            one.job.attempts > 0
-                && one.job.outcome().is_some()
-                && one.end() > current.end()
-                && one.id.run != current.id.run
+            one.end() > current.end() && one.id.run != current.id.run && self.has_run_and_ended(one)
         };
         if own.iter().any(has_failed_since) {
             return own.iter().copied().find(|one| one.id == current.id);
         }
 
-        let mut earlier = own.to_vec();
-        earlier.retain(|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit);
-        earlier.sort_by_key(|one| Reverse(one.end()));
-        earlier.into_iter().find(|one| {
-            self.is_older(one, current)
+        own.iter().copied().find(|one| {
+            one.has_succeeded()
+                && !self.is_repeated_in(one.id, current.id.run)
                 && self.rollback_after(one, own).is_none()
-                && !self.state.has_failed_after_deployment(one.id.run)
+                && !self.state.has_failed_check_of(one.id.run, &one.environment)
         })
     }
 
@@ -284,7 +323,7 @@ impl RunQueries {
         is_wanted: impl Fn(&str) -> bool,
         limit: usize,
     ) -> Vec<EnvironmentState> {
-        let all = Vec::from_iter(self.deployments(repo, &is_wanted));
+        let all = self.deployments(repo, &is_wanted);
         let current = self.current_deployments(repo, &all);
         let mut by_name = BTreeMap::from_iter(
             self.environments(repo).map(|one| (one.name.to_lowercase(), (&*one.name, Vec::new()))),
@@ -314,23 +353,22 @@ impl RunQueries {
         own: &[&Deployment<'_>],
         current: Option<&Deployment<'_>>,
     ) -> EnvironmentState {
-        let last = |is_wanted: &dyn Fn(&Deployment<'_>) -> bool| {
-            own.iter().copied().filter(|one| is_wanted(one)).max_by_key(|one| one.end())
-        };
         let previous = current.and_then(|current| {
-            last(&|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit)
+            own.iter()
+                .copied()
+                .find(|one| one.has_succeeded() && !self.is_repeated_in(one.id, current.id.run))
         });
-        let last_tried = last(&|one| one.job.outcome().is_some() && one.job.attempts > 0);
+        let last_tried = own.iter().copied().find(|one| self.has_run_and_ended(one));
         let broken = last_tried.and_then(|tried| self.failure_beside(tried));
         let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
             let refs = [current, previous].map(|one| &one.run.event.git_ref);
             (refs[0] == refs[1] || refs.iter().all(|name| name.starts_with("refs/tags/")))
-                && self.is_older(current, previous)
+                && self.build_order(current) < self.build_order(previous)
         });
         let view = |one: &Deployment<'_>| self.deployment_view(one, own);
+        let offer = |one: &Deployment<'_>| self.view_with_refusal(one, own);
 
-        let mut successes = Vec::from_iter(own.iter().copied().filter(|one| one.has_succeeded()));
-        successes.sort_by_key(|one| Reverse(one.end()));
+        let successes = Vec::from_iter(own.iter().copied().filter(|one| one.has_succeeded()));
         let is_rollback = |pair: &&[&Deployment<'_>]| {
             pair[0].run.rerun_of.is_some() && pair[0].run.event.commit != pair[1].run.event.commit
         };
@@ -340,12 +378,12 @@ impl RunQueries {
         EnvironmentState {
             name: name.to_owned(),
             current: current.map(|one| DeploymentView { is_current: true, ..view(one) }),
-            rollback_target: current.and_then(|current| self.rollback_target(own, current)).map(view),
+            rollback_target: current.and_then(|current| self.rollback_target(own, current)).map(offer),
             rollbacks: rollbacks.map(|pair| (view(pair[0]), view(pair[1]))).collect(),
             rejected: rejected.map(view).collect(),
             is_current_deleted: current.is_none()
                 && self.state.deleted_deployments.contains(&(repo, name.to_lowercase().into())),
-            previous: previous.map(view),
+            previous: previous.map(offer),
             has_gone_back,
             broken: broken.as_ref().map(view),
             open: own.iter().copied().filter(|one| one.job.outcome().is_none()).map(view).collect(),
@@ -369,6 +407,15 @@ impl RunQueries {
         })
     }
 
+    /// Planning a rollback reads the whole run, so only the views that offer one say why it would be refused.
+    fn view_with_refusal(&self, one: &Deployment<'_>, own: &[&Deployment<'_>]) -> DeploymentView {
+        let refusal = one.has_succeeded().then(|| self.plan_rollback(one.id).err()).flatten();
+        DeploymentView {
+            rollback_refusal: refusal.map(|problem| problem.detail),
+            ..self.deployment_view(one, own)
+        }
+    }
+
     fn deployment_view(&self, deployment: &Deployment<'_>, own: &[&Deployment<'_>]) -> DeploymentView {
         let Deployment { id, job, run, .. } = *deployment;
         let approval = self.state.approval_of(id);
@@ -383,15 +430,13 @@ impl RunQueries {
             sender: self.sender_name(run.rerun_by.as_deref().unwrap_or(&run.event.sender)).to_owned(),
             approved_by: approval.map(|review| self.sender_name(&review.by).to_owned()),
             comment: approval.and_then(domain::Review::written_comment),
-            url: self
-                .attempt(job.attempt_id(id))
-                .and_then(domain::Attempt::environment_url)
-                .map(str::to_owned),
+            url: self.attempt(job.attempt_id(id)).and_then(Attempt::environment_url).map(str::to_owned),
             status: job.outcome().map_or(job.state.as_str(), Outcome::as_str).to_owned(),
             is_current: false,
             finished_at: job.outcome().map(|_| job.finished_at.0),
             is_previous: false,
-            has_failed_check: deployment.has_succeeded() && self.state.has_failed_after_deployment(id.run),
+            has_failed_check: deployment.has_succeeded()
+                && self.state.has_failed_check_of(id.run, &deployment.environment),
             rollback: run.rollback.as_deref().map(Into::into),
             fate: self.fate(deployment, own),
             artifacts: self
@@ -399,6 +444,8 @@ impl RunQueries {
                 .downloaded_artifacts(id)
                 .map(|one| (one.name.clone(), one.digest.clone()))
                 .collect(),
+            record: self.deployment_record(id),
+            rollback_refusal: None,
         }
     }
 }

@@ -8,6 +8,7 @@ mod commits;
 mod comparisons;
 mod default_branch;
 mod deploying_jobs;
+mod deployment_records;
 mod deployments;
 mod flaky_tests;
 mod gates;
