@@ -69,6 +69,29 @@ async fn process_that_ignores_a_cancel_is_killed_and_its_always_steps_run() {
     cancelled(Kind::Processes, 3).await;
 }
 
+#[tokio::test]
+async fn cleanup_outlasts_the_grace_period_until_a_cancel_is_forced() {
+    let always = |script| domain::StepSpec { condition: "always()".to_owned(), ..run(script) };
+    let steps = vec![
+        run("echo > ready; sleep 600"),
+        always("sleep 0.5; echo destroyed"),
+        always("echo > waits; sleep 600"),
+        always("echo never"),
+    ];
+    let rig = Rig::new(Kind::Processes, 140, &spec(steps));
+    let mut running = rig.begin(false);
+    rig.appears("workspace/ready").await;
+    running.cancel.cancel();
+    rig.appears("workspace/waits").await;
+
+    let forced = state_machine::CancelRun { run: rig.attempt.job.run, force: true };
+    rig.copy.apply(state_machine::Command::from(forced));
+
+    let finished = running.end().await;
+    assert_eq!((finished.outcome, finished.reason.as_str()), (Outcome::Cancelled, "cancelled by force"));
+    assert_eq!(rig.output().await, "destroyed\n");
+}
+
 /// Checks that the init ends the job when the lease runs out and the node is dead.
 async fn its_node_dies(kind: Kind, number: u64) {
     let script = "trap '' TERM; echo > ready; while true; do sleep 0.1; done";

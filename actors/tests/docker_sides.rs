@@ -318,9 +318,13 @@ async fn ci_defaults_to_true_in_every_kind_of_step() {
 }
 
 #[tokio::test]
-async fn container_step_ends_when_its_job_is_cancelled() {
+async fn container_step_ends_gently_before_its_cancelled_job_cleans_up() {
     let pair = Cluster::pair(Kind::Containers, 67);
-    let steps = vec![docker(&[("args", "sh -c \"echo runs > up; sleep 600\"")])];
+    let tool = "trap 'sleep 0.1; echo unlocked; exit' TERM; (echo runs > up; exec sleep 600) & wait";
+    let steps = vec![
+        docker(&[("args", &format!("sh -c \"({tool}) & wait\""))]),
+        StepSpec { condition: "always()".to_owned(), ..run("echo cleaned") },
+    ];
     let given = pair.place(pair.submit(push(MAIN), &[with_expressions(steps)]), 0, 0);
     let up = pair.nodes[0].logs.attempt_dir(given.attempt).join("workspace/up");
     let mut running = pair.begin(given, false);
@@ -330,6 +334,7 @@ async fn container_step_ends_when_its_job_is_cancelled() {
     assert_eq!(finished.outcome, Outcome::Cancelled, "{}", finished.reason);
     let runs = pair.containers(0).await.into_iter().any(|found| found.state == ListedState::Running);
     assert!(!runs);
+    assert_eq!(pair.output(0, running.given.attempt).await, "unlocked\ncleaned\n");
     pair.over(&running.given, &finished).await;
     assert!(pair.containers(0).await.is_empty());
 }

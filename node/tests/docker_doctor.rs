@@ -14,7 +14,7 @@ async fn job_runs_with_its_service_and_its_engine_and_leaves_no_files() {
     let words = ["doctor", "--json", "--timeout", "5m", "--dir", dir.path().to_str().unwrap()];
     let mut doctor = command(&[], "", &words);
     let result = finish(doctor.spawn().unwrap()).await.json();
-    for check in ["docker", "firewall", "job", "service", "engine"] {
+    for check in ["docker", "firewall", "job", "signals", "service", "engine"] {
         assert_finds(&result, "passed", check, "");
     }
     assert_finds(&result, "unchecked", "mtu", "no other machine");

@@ -42,7 +42,8 @@ workers:
   # How long the demand must stay lower before an autoscaler removes workers.
   idleSeconds: 300
   # How long a stopping worker waits for its jobs. Those that take longer run again elsewhere.
-  stopSeconds: 21600
+  # This covers a job's default time limit of 6 hours, and the time that it then gets to clean up.
+  stopSeconds: 22200
   # If empty, a pool keeps its labels. A new one gets GitHub's for the architecture in nodeSelector, or else that of the peers.
   labels: []
   # What each worker offers to jobs. Its engine requests this CPU and memory from Kubernetes.

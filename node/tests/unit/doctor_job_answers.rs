@@ -33,6 +33,13 @@ fn answer_of_the_job_names_the_layer_that_fails() {
 }
 
 #[test]
+fn refused_signal_fails_with_its_remedy() {
+    let refused = Answers("signal child => refused Permission denied (os error 13)").judge(&[], None);
+    assert_finds(&refused, Outcome::Failed, "apparmor_restrict_unprivileged_unconfined=0");
+    assert_finds(&Answers("signal child => sent").judge(&[], None), Outcome::Passed, "can signal");
+}
+
+#[test]
 fn server_that_jobs_do_not_need_fails_nothing() {
     let peer = Contact { caller: Caller::Node, server: "peer:1".into(), ..mirror(false) };
     let tools = Contact { caller: Caller::SomeJobs, server: "tools:1".into(), ..mirror(false) };

@@ -53,6 +53,18 @@ fn job_with_always_runs_after_its_run_was_cancelled() {
 }
 
 #[test]
+fn run_records_that_a_later_cancel_was_forced() {
+    let mut cluster = Cluster::new();
+    cluster.push(vec![run(1, vec![NewJob::named("build")])]);
+    cluster.start(job(1, 0));
+
+    for (force, is_forced) in [(false, false), (true, true), (false, true)] {
+        cancel(&mut cluster, 1, force);
+        assert_eq!(cluster.state.is_cancel_forced(RunId(1)), is_forced);
+    }
+}
+
+#[test]
 fn a_job_that_always_runs_is_not_told_to_end_and_is_tried_again_when_its_node_is_lost() {
     let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![NewJob::named("build"), always("clean", &[])])]);
@@ -128,7 +140,7 @@ fn members_last_through_their_group_or_by_themselves() {
 }
 
 fn in_group(id: u128, cancel_in_progress: bool) -> NewRun {
-    let concurrency = Some(Concurrency { group: "live".to_owned(), cancel_in_progress, queue_all: false });
+    let concurrency = Some(Concurrency { group: "live".to_owned(), cancel_in_progress, queue_all: false, may_cancel: false.into() });
     NewRun { concurrency, ..run(id, vec![NewJob::named("deploy"), always("clean", &[0])]) }
 }
 

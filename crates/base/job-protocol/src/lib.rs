@@ -1,5 +1,5 @@
 //! The protocol between the node and the first process of a container: see [`wire`], [`permit`], [`shell`],
-//! [`trace`], [`usage`] and [`docker_wire`]. The same program is the agent on other machines, which a node reaches over a
+//! [`stopping`], [`trace`], [`usage`] and [`docker_wire`]. The same program is the agent on other machines, which a node reaches over a
 //! [`link`], with the [`message`]s of [`agent_wire`]. Also recognises errors that are the machine's fault: [`disk`], and
 //! labels sockets: [`selinux`].
 
@@ -13,6 +13,7 @@ pub mod packet_wire;
 pub mod permit;
 pub mod selinux;
 pub mod shell;
+pub mod stopping;
 #[cfg(unix)]
 pub mod tar;
 #[cfg(unix)]

@@ -60,7 +60,7 @@ pub enum Command {
     Cancel {
         #[command(flatten)]
         run: NamedRun,
-        /// Also cancel the jobs whose `if` has always() or cancelled().
+        /// Also cancel the jobs and steps whose `if` has always() or cancelled().
         #[arg(long)]
         force: bool,
     },

@@ -55,3 +55,4 @@ pub use node::options::{BARE_IMAGE, Options, Preparation, PublishedActions};
 pub use node::peer::{ForgeToken, IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 
 pub use published::copies::DownloadCopies;
+pub use remedy::REFUSED_SIGNALS_REMEDY;

@@ -10,6 +10,10 @@ use workflow::prerequisites::GitHubFeature::Packages;
 
 use crate::inputs::job::JobInputs;
 
+/// For a host on which the processes of a container cannot signal each other.
+pub const REFUSED_SIGNALS_REMEDY: &str = "if the host uses AppArmor, install Docker 29.10.1 or later, or set the sysctl \
+     kernel.apparmor_restrict_unprivileged_unconfined=0";
+
 /// Returns the name by which people know an image.
 pub(crate) fn image_name(image: &str) -> String {
     match ImageTag::of_variant(image) {

@@ -6,7 +6,7 @@ use attempt::internals::outcome::{
 use attempt::internals::size::JobSize;
 use containers::{Error, Exit};
 use domain::Outcome;
-use job_protocol::disk;
+use job_protocol::{disk, stopping};
 
 const SIZE: JobSize = JobSize {
     limits: domain::Resources { cpu_millis: 0, memory_mib: 64 },
@@ -98,4 +98,15 @@ fn an_end_from_outside_that_nobody_asked_for_is_a_loss() {
     assert_eq!(outcome(None, None, &exit(137, true), false), Failed, "killed by the kernel, out of memory");
     let refused = Err(Error::Refused { action: "wait", why: "no".to_owned() });
     assert_eq!(outcome(None, None, &refused, false), Lost);
+}
+
+#[test]
+fn job_that_refused_signals_have_ended_keeps_the_outcome_of_its_step() {
+    let at_timeout = exit(stopping::REFUSED_AT_TIMEOUT_EXIT_CODE.into(), false);
+    let at_cancel = exit(stopping::REFUSED_AT_CANCEL_EXIT_CODE.into(), false);
+
+    let Conclusion { outcome: timed_out, reason, .. } = conclude(None, None, &at_timeout, false, SIZE);
+    assert!(timed_out == Outcome::TimedOut && reason.contains("cannot send signals"), "{reason}");
+    assert_eq!(outcome(Some(StopCause::Cancelled), None, &at_cancel, true), Outcome::Cancelled);
+    assert_eq!(outcome(None, None, &at_cancel, false), Outcome::Failed, "of a background step");
 }

@@ -1,7 +1,7 @@
 //! The first process of a job's container. Runs the node's orders and writes output and results to the spool.
 //!
 //! `troupe-init run [CONTROL]` runs a job. The default control directory is `/troupe`. `troupe-init guard
-//! CONTROL COMMAND...` is the first process of services and container steps. `troupe-init machine ROOT
+//! CONTROL COMMAND...` is the first process of services, and `guard-step` that of container steps. `troupe-init machine ROOT
 //! SCRIPT` runs a script on the host whose files are at ROOT, with the host's programs. `troupe-init wait [CONTROL]`
 //! runs a job once the node has one. `trace` and `traced` run a step of a set-up, and `layer` completes its image.
 //! `rootless-engine` and `rootful-engine` run a job's Docker engine in a container of its own. `go-cache` and the
@@ -17,10 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use job_protocol::stopping::STEP_GUARD_SUBCOMMAND;
 use job_protocol::wire::{Order, Plan, Run, TOOLS};
 use job_protocol::{disk, packet_wire, shell, work_wire};
 
 use crate::compilers::downloads::Downloads;
+use crate::guard::Guarded;
 use crate::lease::{self, Lease, kill_steps_and_exit};
 use crate::orders::{ContainerFeatures, Job};
 use crate::spool::Spool;
@@ -101,8 +103,10 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
         downloads: Downloads::default(),
         tools: tools::KeptTools::new(control.join(TOOLS)),
     });
+    let shared = Arc::clone(&state);
+    let abort: Box<dyn Fn(i32) + Send + Sync> = Box::new(move |code| kill_steps_and_exit(&state, code));
     let job =
-        Arc::new(Job { plan, control, spool, shared: state, variables, container: Some(container.clone()) });
+        Arc::new(Job { plan, control, spool, shared, variables, container: Some(container.clone()), abort });
     let own = Arc::clone(&job);
     thread::spawn(move || read_control_fifo(fifo, &own.shared, |number| open_shell(&own, number)));
     let meter = meter::Meter::start(&job.control);
@@ -171,7 +175,7 @@ pub fn main() -> ExitCode {
     }
     sys::raise_open_files_limit();
     sys::raise_oom_score();
-    if matches!(what.to_str(), Some("run" | "wait" | "guard")) {
+    if matches!(what.to_str(), Some("run" | "wait" | "guard" | STEP_GUARD_SUBCOMMAND)) {
         sys::clear_ambient_capabilities();
         sys::raise_stack_limit();
     }
@@ -179,9 +183,13 @@ pub fn main() -> ExitCode {
     let (doing, result) = match what.to_str() {
         Some("run") => return run_job(control()),
         Some("wait") => ("wait for a job".to_owned(), waiting::run(&control())),
-        Some("guard") => {
+        Some(word @ ("guard" | STEP_GUARD_SUBCOMMAND)) => {
             let control = control();
-            (format!("guard a command by the permit in {}", control.display()), guard::run(&control, args))
+            let guarded = if word == STEP_GUARD_SUBCOMMAND { Guarded::Step } else { Guarded::Service };
+            (
+                format!("guard a command by the permit in {}", control.display()),
+                guard::run(&control, guarded, args),
+            )
         }
         Some("rootless-engine") => ("run a rootless engine".to_owned(), engine::rootless::run(args)),
         Some("rootful-engine") => ("run a rootful engine".to_owned(), engine::rootful::run(args)),

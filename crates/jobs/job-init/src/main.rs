@@ -46,6 +46,7 @@ mod relay;
 mod shells;
 mod spool;
 mod state;
+mod stop;
 mod sys;
 #[cfg(target_os = "linux")]
 mod tools;

@@ -5,9 +5,9 @@
 //! stream of frames that the node reads. A background step takes two orders: one *detaches* its process, and a later
 //! one *joins* it, which means waiting for its end.
 //!
-//! Once the job is cancelled or out of time, it is *stopping*, and gets a grace period. In that period an order runs
-//! only if the node already knew of the stop when it issued the order (`order.stopping`), as for a step with
-//! `always()`.
+//! Once the job is cancelled or out of time, and its running steps have ended, it is *stopping*, and gets a few minutes
+//! to clean up. In that time an order runs only if the node already knew of the stop when it issued the order
+//! (`order.stopping`), as for a step with `always()`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
+use job_protocol::stopping::CLEANUP_MINUTES;
 use job_protocol::wire::{FrameKind, Order, Outcome, Plan, Run, Work};
 
 use crate::declared_artifacts::DeclaredArtifacts;
@@ -36,6 +37,8 @@ pub struct Job {
     pub variables: Vec<(String, String)>,
     /// None in an agent, which is this program when it runs steps directly on a machine, without a container.
     pub container: Option<Arc<dyn ContainerFeatures>>,
+    /// Ends the whole job at once, with this exit code.
+    pub abort: Box<dyn Fn(i32) + Send + Sync>,
 }
 
 /// What only steps in a container get.
@@ -52,7 +55,7 @@ pub trait ContainerFeatures: Send + Sync {
 
 /// What the loop over the orders remembers from one order to the next.
 struct LoopState {
-    /// The end of the job's time, or of the grace period once it is stopping.
+    /// The end of the job's time, or of its time to clean up once it is stopping.
     deadline: Option<Deadline>,
     stopping: bool,
     /// Background processes that have not been joined yet, keyed by order number.
@@ -158,10 +161,25 @@ impl Job {
             return Ok(());
         };
 
-        // A limit of 0 would mean no limit.
-        loop_state.deadline = self.shared.deadline_after(self.plan.grace_ms.max(1));
+        // Background steps are being stopped too. They may still hold what the next step cleans up.
+        self.shared.wait(None, |state| state.detached.is_empty());
+
+        loop_state.deadline = self.shared.deadline_after(CLEANUP_MINUTES * 60_000);
         loop_state.stopping = true;
         self.spool.append(0, FrameKind::Stopping { outcome })
+    }
+
+    /// Says so in the step's output if the time to clean up has ended the step, or has kept it from running.
+    fn report_cleanup_limit(&self, step: u16, outcome: Outcome, loop_state: &LoopState) -> io::Result<()> {
+        let has_limit_passed = loop_state.stopping && self.shared.has_passed(loop_state.deadline);
+        if !has_limit_passed || !matches!(outcome, Outcome::TimedOut | Outcome::Skipped) {
+            return Ok(());
+        }
+
+        let message = format!(
+            "troupe: the limit of {CLEANUP_MINUTES} minutes for all steps after a cancel or the job's time limit has passed\n"
+        );
+        self.spool.append(step, FrameKind::Stderr(message.into_bytes()))
     }
 
     /// Waits for the background process of the order `target`, or stops it if `cancel` is set. Reports its output
@@ -180,6 +198,7 @@ impl Job {
         let end = self.collect_files(files, id.step, exit, loop_state)?;
 
         self.check_stopping(loop_state)?;
+        self.report_cleanup_limit(id.step, end.exit.outcome, loop_state)?;
         self.spool.append_at(ended_ms, id.step, end.to_frame(id.number))
     }
 
@@ -191,10 +210,11 @@ impl Job {
         loop_state: &mut LoopState,
     ) -> io::Result<Outcome> {
         self.check_stopping(loop_state)?;
-        let may_use_grace_period = || order.stopping && !self.shared.has_passed(loop_state.deadline);
-        let may_run = !loop_state.stopping || may_use_grace_period();
+        let may_clean_up = || order.stopping && !self.shared.has_passed(loop_state.deadline);
+        let may_run = !loop_state.stopping || may_clean_up();
         if !may_run {
             let skipped = OrderEnd::without_files(ProcessExit::without_process(Outcome::Skipped));
+            self.report_cleanup_limit(id.step, Outcome::Skipped, loop_state)?;
             self.spool.append(id.step, skipped.to_frame(id.number))?;
             return Ok(Outcome::Skipped);
         }
@@ -209,6 +229,7 @@ impl Job {
         };
 
         self.check_stopping(loop_state)?;
+        self.report_cleanup_limit(id.step, end.exit.outcome, loop_state)?;
         self.spool.append(id.step, end.to_frame(id.number))?;
         Ok(end.exit.outcome)
     }
@@ -294,5 +315,43 @@ impl Job {
 
         let bad_files = files.write_to_spool(&self.spool, step)?;
         Ok(OrderEnd { exit, bad_files })
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::fs::{self, File};
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn steps_that_the_limit_for_cleaning_up_ends_or_skips_name_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let spool = dir.path().join("spool");
+        let job = Arc::new(Job {
+            plan: Plan { workspace: "/".into(), timeout_ms: 0, grace_ms: 100, drain_ms: 100 },
+            control: dir.path().to_owned(),
+            spool: Arc::new(Spool::new(File::create(&spool).unwrap(), None)),
+            shared: Arc::new(SharedState::new(|| Duration::ZERO)),
+            variables: Vec::new(),
+            container: None,
+            abort: Box::new(|code| panic!("aborted with {code}")),
+        });
+        let mut loop_state = LoopState {
+            deadline: job.shared.deadline_after(100),
+            stopping: true,
+            detached: BTreeMap::new(),
+            artifacts: DeclaredArtifacts::default(),
+        };
+        let run = Run { script: b"sleep 600".to_vec(), ..Run::default() };
+        let order = Order { step: 0, stopping: true, timeout_ms: 0, work: Work::Run(run) };
+
+        let outcomes =
+            [1, 2].map(|number| job.execute(OrderId { number, step: 0 }, &order, &mut loop_state).unwrap());
+
+        assert_eq!(outcomes[1], Outcome::Skipped);
+        let written = String::from_utf8_lossy(&fs::read(spool).unwrap()).into_owned();
+        assert_eq!(written.matches("the limit of 5 minutes").count(), 2, "{outcomes:?}");
     }
 }

@@ -1,14 +1,18 @@
 //! Is the step and the service of the job that `troupe doctor` runs, so that this job needs no image (docs/adr/0096).
 //!
-//! `probe --serve` is the service. `probe FILE` answers each line of the file, `read PATH` or `reach HOST:PORT`,
-//! with lines of the form `QUESTION => ANSWER`.
+//! `probe --serve` is the service. `probe FILE` answers each line of the file, `read PATH`, `reach HOST:PORT`
+//! or `signal child`, with lines of the form `QUESTION => ANSWER`.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 use std::{fs, thread};
+
+use job_protocol::packet_wire::IDLE_SUBCOMMAND;
+use rustix::process::{Pid, Signal, kill_process};
 
 const SERVICE_ADDRESS: &str = "0.0.0.0:8080";
 /// Long enough for a resolver to give up on its first server.
@@ -47,8 +51,20 @@ fn answer(question: &str) -> String {
             Some(address) => format!("{} {}", reach(address), address.ip()),
             None => "unresolved".to_owned(),
         },
+        Some(("signal", "child")) => signal_child().unwrap_or_else(|error| format!("untried {error}")),
         _ => String::new(),
     }
+}
+
+/// Sends TERM to another process, as the init does to stop a step.
+fn signal_child() -> io::Result<String> {
+    let mut child =
+        Command::new(std::env::current_exe()?).arg(IDLE_SUBCOMMAND).stdin(Stdio::piped()).spawn()?;
+    let sent = kill_process(Pid::from_child(&child), Signal::TERM);
+
+    // This closes the child's input, so it ends without the signal too.
+    child.wait()?;
+    Ok(sent.map_or_else(|error| format!("refused {error}"), |()| "sent".to_owned()))
 }
 
 fn look_up(server: String) -> Option<SocketAddr> {

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
+use job_protocol::stopping::{REFUSED_AT_CANCEL_EXIT_CODE, REFUSED_AT_TIMEOUT_EXIT_CODE};
 use job_protocol::wire::{FrameKind, Outcome, Run};
 
 use crate::files::StepFiles;
@@ -14,7 +15,8 @@ use crate::launch;
 use crate::orders::Job;
 use crate::spool::OrderId;
 use crate::state::{Deadline, State};
-use crate::sys::{self, ProcessGroup};
+use crate::stop::stop_programs;
+use crate::sys::{self, ProcessGroup, ProcessTree};
 
 /// How an order ended.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +62,7 @@ impl Job {
             if let Some(container) = self.container.as_ref().filter(|_| !run.script.is_empty()) {
                 container.connect_compilers(&mut command);
             }
+            ProcessTree::mark(&mut command, id.number);
             // Hold the lock while spawning, so that a concurrent kill or pause cannot miss the new process group.
             let mut state = self.shared.lock_unless_held();
             let (child, group) = ProcessGroup::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
@@ -115,11 +118,16 @@ impl Job {
             (exited(&state), is_cancelled(&state))
         };
         if !ended {
-            group.interrupt();
-            self.shared.wait(self.shared.deadline_after(self.plan.grace_ms.max(1)), exited);
-            // Kill the group even if its leader has ended, because other processes may have ignored TERM. The
-            // leader is not reaped yet, so the group's id is still valid.
-            group.kill();
+            // The leader is not reaped yet, so the group's id stays valid.
+            let tree = ProcessTree::new(ProcessGroup::clone(group), number);
+            if let Err(refusal) = stop_programs(tree, &self.shared, self.plan.grace_ms) {
+                (self.abort)(if cancelled {
+                    REFUSED_AT_CANCEL_EXIT_CODE
+                } else {
+                    REFUSED_AT_TIMEOUT_EXIT_CODE
+                });
+                return Err(refusal);
+            }
         }
         // Forget the group before reaping its leader, because the id may be reused afterwards.
         self.shared.change(|s| s.groups.retain(|order, _| *order != number));

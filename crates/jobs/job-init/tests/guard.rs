@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use job_protocol::permit::{self, Permit};
+use job_protocol::stopping::STEP_GUARD_SUBCOMMAND;
 
 fn permit(control: &Path, until_ms: u64) {
     let file = OpenOptions::new().write(true).create(true).truncate(false).open(control.join(permit::FILE));
@@ -70,4 +71,20 @@ fn guard_forwards_sigterm_to_its_command() {
     assert_eq!(first_line(&mut child), "runs\n");
     assert!(Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
     assert_eq!(child.wait().unwrap().code(), Some(9));
+}
+
+#[test]
+fn guard_of_a_step_waits_for_the_programs_that_outlive_its_command() {
+    let dir = tempfile::tempdir().unwrap();
+    permit(dir.path(), u64::MAX);
+    let tool = "trap 'sleep 0.2; touch unlocked; exit' TERM; (echo runs; exec sleep 600) & wait";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_troupe-init"));
+    command.arg(STEP_GUARD_SUBCOMMAND).arg(dir.path()).args(["sh", "-c", "setsid sh -c \"$0\"; true", tool]);
+    let mut child = command.current_dir(&dir).stdout(Stdio::piped()).spawn().unwrap();
+    assert_eq!(first_line(&mut child), "runs\n");
+
+    assert!(Command::new("kill").arg(child.id().to_string()).status().unwrap().success());
+
+    assert_eq!(child.wait().unwrap().code(), Some(143));
+    assert!(dir.path().join("unlocked").exists());
 }

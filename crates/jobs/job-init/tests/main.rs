@@ -4,4 +4,5 @@
 
 mod guard;
 mod run;
+mod stop;
 mod waiting;

@@ -9,29 +9,29 @@ use job_protocol::disk;
 use job_protocol::permit::{self, Permit};
 use job_protocol::wire::{COMMAND_FILES, Frame, FrameKind, MAX_FILE, Order, Outcome, Plan, Run, Work};
 
-struct Bench {
-    dir: tempfile::TempDir,
+pub struct Bench {
+    pub dir: tempfile::TempDir,
 }
 
-fn order(work: Work) -> Order {
+pub fn order(work: Work) -> Order {
     Order { step: 0, stopping: false, timeout_ms: 0, work }
 }
 
-fn run(script: &str) -> Run {
+pub fn run(script: &str) -> Run {
     let argv = ["sh", "-e", "{0}"].map(str::to_owned).to_vec();
     Run { argv, script: script.into(), ..Run::default() }
 }
 
-fn sh(script: &str) -> Order {
+pub fn sh(script: &str) -> Order {
     order(Work::Run(run(script)))
 }
 
 /// An order after which the init ends.
-fn last(script: &str) -> Order {
+pub fn last(script: &str) -> Order {
     order(Work::Run(Run { last: true, ..run(script) }))
 }
 
-fn finish(success: bool) -> Order {
+pub fn finish(success: bool) -> Order {
     order(Work::Finish { success })
 }
 
@@ -41,20 +41,30 @@ impl Bench {
     }
 
     fn prepare(first: Order, timeout_ms: u64, permit: Option<Permit>) -> (Self, Child) {
+        let bench = Self::create(first, timeout_ms, 500);
+        if let Some(permit) = permit {
+            std::fs::write(bench.dir.path().join(permit::FILE), permit.encode()).unwrap();
+        }
+        let child = bench.command().spawn().unwrap();
+        (bench, child)
+    }
+
+    pub fn create(first: Order, timeout_ms: u64, grace_ms: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let workspace = dir.path().to_str().unwrap().to_owned();
-        let plan = Plan { workspace, timeout_ms, grace_ms: 500, drain_ms: 200 };
+        let plan = Plan { workspace, timeout_ms, grace_ms, drain_ms: 200 };
         std::fs::write(dir.path().join("plan"), plan.encode()).unwrap();
         std::fs::write(dir.path().join(Order::file_name(1)), first.encode()).unwrap();
         for fifo in ["control", "bell"] {
             assert!(Command::new("mkfifo").arg(dir.path().join(fifo)).status().unwrap().success());
         }
-        if let Some(permit) = permit {
-            std::fs::write(dir.path().join(permit::FILE), permit.encode()).unwrap();
-        }
-        let child =
-            Command::new(env!("CARGO_BIN_EXE_troupe-init")).arg("run").arg(dir.path()).spawn().unwrap();
-        (Self { dir }, child)
+        Self { dir }
+    }
+
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_troupe-init"));
+        command.arg("run").arg(self.dir.path());
+        command
     }
 
     /// Gives the orders one after the other, each when the one before has ended. The first is there before
@@ -70,12 +80,12 @@ impl Bench {
         (bench.frames(), status)
     }
 
-    fn give(&self, number: u32, order: &Order) {
+    pub fn give(&self, number: u32, order: &Order) {
         std::fs::write(self.dir.path().join(Order::file_name(number)), order.encode()).unwrap();
         self.say(&format!("order {number}\n"));
     }
 
-    fn frames(&self) -> Vec<Frame> {
+    pub fn frames(&self) -> Vec<Frame> {
         let bytes = std::fs::read(self.dir.path().join("spool")).unwrap_or_default();
         let mut frames = Vec::new();
         let mut used = 0;
@@ -87,14 +97,14 @@ impl Bench {
     }
 
     /// Polls the spool until the condition holds.
-    fn until(&self, child: &mut Child, holds: impl Fn(&[Frame]) -> bool) {
+    pub fn until(&self, child: &mut Child, holds: impl Fn(&[Frame]) -> bool) {
         while !holds(&self.frames()) {
             assert!(child.try_wait().unwrap().is_none(), "init ended early: {:?}", self.frames());
             std::thread::yield_now();
         }
     }
 
-    fn say(&self, line: &str) {
+    pub fn say(&self, line: &str) {
         let mut fifo =
             OpenOptions::new().read(true).write(true).open(self.dir.path().join("control")).unwrap();
         fifo.write_all(line.as_bytes()).unwrap();
@@ -102,7 +112,7 @@ impl Bench {
 }
 
 /// The outcomes of all orders that have ended.
-fn outcomes(frames: &[Frame]) -> Vec<Outcome> {
+pub fn outcomes(frames: &[Frame]) -> Vec<Outcome> {
     let outcome = |f: &Frame| match &f.kind {
         FrameKind::OrderOver { outcome, .. } => Some(*outcome),
         _ => None,
@@ -110,7 +120,7 @@ fn outcomes(frames: &[Frame]) -> Vec<Outcome> {
     frames.iter().filter_map(outcome).collect()
 }
 
-fn stdout(frames: &[Frame]) -> Vec<u8> {
+pub fn stdout(frames: &[Frame]) -> Vec<u8> {
     let bytes = |f: &Frame| if let FrameKind::Stdout(b) = &f.kind { b.clone() } else { vec![] };
     frames.iter().flat_map(bytes).collect()
 }

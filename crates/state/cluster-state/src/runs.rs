@@ -173,6 +173,12 @@ impl JobView {
         self.preempted().contains(&id) || self.jobs().get(&id).is_some_and(|job| job.cancel_requested)
     }
 
+    /// Returns whether a run was cancelled by force, so that its jobs must not stay to clean up.
+    #[must_use]
+    pub fn is_cancel_forced(&self, id: RunId) -> bool {
+        self.runs().get(&id).is_some_and(|run| *run.is_cancel_forced)
+    }
+
     /// Returns the git pack with a trial's changes, if the event is a trial and its pack is still kept.
     #[must_use]
     pub fn trial_pack(&self, event: &Event) -> Option<&[u8]> {

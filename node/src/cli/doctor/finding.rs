@@ -19,6 +19,7 @@ pub enum Check {
     Disks,
     Firewall,
     Job,
+    Signals,
     Service,
     Engine,
     Driver,

@@ -20,8 +20,8 @@ use crate::cli::local_run::{self, LocalNode};
 use crate::config::{self, Config};
 
 /// The checks that need containers.
-const CHECKS: [Check; 6] =
-    [Check::Firewall, Check::Job, Check::Service, Check::Engine, Check::Network, Check::Mtu];
+const CHECKS: [Check; 7] =
+    [Check::Firewall, Check::Job, Check::Signals, Check::Service, Check::Engine, Check::Network, Check::Mtu];
 
 pub struct JobTrial<'a> {
     pub subject: &'a Subject,

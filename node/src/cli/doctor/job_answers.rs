@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use attempt::REFUSED_SIGNALS_REMEDY;
 use containers::Reachable;
 
 use super::finding::{Check, Finding};
@@ -34,6 +35,7 @@ pub fn questions(servers: &[Contact]) -> String {
     files
         .map(|file| format!("read {file}\n"))
         .chain(servers.map(|server| format!("reach {server}\n")))
+        .chain(["signal child\n".to_owned()])
         .collect()
 }
 
@@ -87,6 +89,7 @@ impl Answers<'_> {
         let has_answer = self.list(&others, Reach::Answered).is_some();
         let mut findings = self.judge_limits();
         findings.extend([
+            self.judge_signals(),
             self.judge_service(),
             self.judge_names(&servers, suspect.as_ref().filter(|_| !has_answer))
                 .only_warning_if(spares_jobs(Reach::Unresolved)),
@@ -94,6 +97,18 @@ impl Answers<'_> {
             self.judge_network(&others, suspect).only_warning_if(has_answer && spares_jobs(Reach::Blocked)),
         ]);
         findings
+    }
+
+    fn judge_signals(&self) -> Finding {
+        let answer = self.to("signal", "child");
+        match answer.split_once(' ').unwrap_or((&answer, "it gave no answer")) {
+            ("sent", _) => Check::Signals.passed("the job can signal its programs"),
+            ("refused", why) => Check::Signals.failed(
+                format!("the job cannot send signals, so a step cannot be stopped gently: {why}"),
+                REFUSED_SIGNALS_REMEDY,
+            ),
+            (_, why) => Check::Signals.unchecked(format!("the job could not try a signal: {why}")),
+        }
     }
 
     fn judge_service(&self) -> Finding {

@@ -14,8 +14,7 @@ pub struct Plan {
     pub workspace: String,
     /// Time limit of the job in milliseconds. 0 means no limit.
     pub timeout_ms: u64,
-    /// The grace period in milliseconds: the time between TERM and KILL, and the total time for all orders
-    /// after a cancel.
+    /// The grace period in milliseconds: the time between TERM and KILL.
     pub grace_ms: u64,
     /// Milliseconds to wait for output after a step has ended, if a process keeps its pipes open.
     pub drain_ms: u64,

@@ -123,6 +123,7 @@ mod tests {
             outcome: None,
             cancel_requested: false,
             counted: 0.into(),
+            is_cancel_forced: false.into(),
         };
         let env = [("GITHUB_SHA", "forged"), ("CI", "no"), ("MINE", "1")];
         let spec = JobSpec {

@@ -55,7 +55,7 @@ operation! {
     access: Submit,
     limited_tokens: true,
     tag: "runs",
-    query: { force: bool = flag("True to end all jobs, including those with `if: always()`.") },
+    query: { force: bool = flag("True to end all jobs and steps, including those with `if: always()`.") },
     answer: CancelReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
 }

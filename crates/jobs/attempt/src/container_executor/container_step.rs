@@ -9,8 +9,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarEngine, SidecarSpec};
+use containers::{
+    Bytestream, ContainerExtras, ContainerId, ContainerRole, Mount, SidecarEngine, SidecarSpec,
+};
 use domain::{ActionSource, DockerAccess};
 use futures::StreamExt;
 use job_protocol::wire::{COMMAND_FILES, MAX_FILE, command_file_variables};
@@ -29,12 +32,14 @@ use crate::inputs::job::image_name;
 use crate::machine::container_features::{ContainerStep, ContainerStepError, ContainerStepOutput};
 use crate::machine::files::FilesError;
 use crate::machine::size::JobSize;
-use crate::machine::step::{RawInputs, StepContext};
+use crate::machine::step::{OutputSender, RawInputs, StepContext};
 use crate::node::toolkit;
 
 /// Where a container step finds the files for setting outputs and variables. The path is the same on GitHub.
 const COMMAND_FILES_MOUNT: &str = "/github/file_commands";
 const ARTIFACTS_FILE: &str = "artifacts";
+/// How long to wait for the last output of a container that was stopped.
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a container step until it exits, or reattaches to it after a node restart.
 pub(super) async fn run(
@@ -54,7 +59,7 @@ pub(super) async fn run(
     let part = ContainerRole::Step(number);
     let already_exists = find_container(executor, ctx, &part).await?.is_some();
     // From here on the container may exist, so it must be stopped if the step is abandoned.
-    let mut stop = StopGuard { executor, ctx, part: Some(part.clone()) };
+    let mut stop = StopGuard { executor, ctx, part: Some(part.clone()), output: None };
     if already_exists {
         ctx.output.write_line("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
     } else {
@@ -141,16 +146,9 @@ pub(super) async fn run(
         sidecars.start_sidecar(spec.clone(), true).await
     };
     let started = if is_pulled { source.with_repull(start).await } else { start().await };
-    let (id, mut output) = started?;
-    while let Some(bytes) = output.next().await {
-        match bytes {
-            Ok(bytes) => ctx.output.write(Stream::Stdout, bytes.to_vec()).await,
-            Err(error) => {
-                ctx.output.warn(&format!("some output of the step was lost: {error}")).await;
-                break;
-            }
-        }
-    }
+    let (id, output) = started?;
+    copy_output(stop.output.insert(output), &ctx.output).await;
+    stop.output = None;
     let exit = executor.engine.wait(&id).await?;
     if exit.oom_killed {
         ctx.output.write_line(&JobSize { memory_option: None, ..ctx.size }.out_of_memory_message()).await;
@@ -167,6 +165,15 @@ pub(super) async fn run(
     let (files, bad_files) =
         read.map_err(|error| FilesError::file("open", "the files of the step", error))?;
     Ok(ContainerStepOutput { exit_code: i32::try_from(exit.code).unwrap_or(i32::MAX), files, bad_files })
+}
+
+async fn copy_output(from: &mut Bytestream, to: &OutputSender) {
+    while let Some(bytes) = from.next().await {
+        match bytes {
+            Ok(bytes) => to.write(Stream::Stdout, bytes.to_vec()).await,
+            Err(error) => return to.warn(&format!("some output of the step was lost: {error}")).await,
+        }
+    }
 }
 
 /// Returns the mount of the job's Docker socket, if it has one.
@@ -352,13 +359,14 @@ fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
     (bytes.len() <= MAX_FILE).then_some(bytes)
 }
 
-/// Stops and removes an abandoned step's container when dropped. Later work in the workspace waits until the
-/// container is gone.
+/// Stops and removes an abandoned step's container when dropped. Later steps wait until the container is gone.
 struct StopGuard<'a> {
     executor: &'a Arc<ContainerExecutor>,
     ctx: &'a StepContext,
     /// None once the container no longer needs to be stopped.
     part: Option<ContainerRole>,
+    /// Set while the container's output is being copied.
+    output: Option<Bytestream>,
 }
 
 impl Drop for StopGuard<'_> {
@@ -367,24 +375,33 @@ impl Drop for StopGuard<'_> {
         let executor = Arc::clone(self.executor);
         let owner = (self.ctx.attempt, self.ctx.fence);
         let tracker = self.ctx.write_guard.task_tracker().clone();
+        let output = self.output.take().unwrap_or_else(|| futures::stream::empty().boxed());
+        let log = self.ctx.output.clone();
         let task = async move {
             let all = executor.engine.list().await.unwrap_or_default();
             let same =
                 all.into_iter().find(|found| (found.attempt, found.fence) == owner && found.part == part);
             if let Some(found) = same {
-                stop_and_remove(&executor, &found.id).await;
+                stop_and_remove(&executor, &found.id, output, &log).await;
             }
         };
         tracker.spawn(task.in_current_span());
     }
 }
 
-/// Stops and removes a step's container. Errors are only logged, because the attempt's cleanup also removes
-/// the container.
-async fn stop_and_remove(executor: &ContainerExecutor, id: &ContainerId) {
-    for done in
-        [executor.engine.stop(id, executor.node.options.grace).await, executor.engine.remove(id).await]
-    {
+/// Stops and removes a step's container, and copies what it writes until then. Errors are only logged, because the
+/// attempt's cleanup also removes the container.
+async fn stop_and_remove(
+    executor: &ContainerExecutor,
+    id: &ContainerId,
+    mut output: Bytestream,
+    log: &OutputSender,
+) {
+    let grace = executor.node.options.grace;
+    let copying = tokio::time::timeout(grace + LAST_OUTPUT_TIMEOUT, copy_output(&mut output, log));
+    let (stopped, _in_time) = tokio::join!(executor.engine.stop(id, grace), copying);
+
+    for done in [stopped, executor.engine.remove(id).await] {
         if let Err(error) = done {
             tracing::warn!(?id, %error, "cannot end the container of a step yet");
         }

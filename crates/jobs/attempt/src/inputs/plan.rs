@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use domain::{Action, DeferredAction, JobSpec, StepSpec};
-use job_protocol::wire;
+use job_protocol::{stopping, wire};
 
 /// How long to keep reading after a step has ended, if a leftover process holds the step's pipes open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,13 +55,19 @@ pub(crate) fn any_step(steps: &[StepSpec], wanted: &dyn Fn(&StepSpec) -> bool) -
     })
 }
 
-/// Returns the longest time from a job's start to its last frame. The init enforces this limit itself.
+/// Returns the longest time from a job's start until it has ended or begins to clean up. The init enforces this limit
+/// itself.
 pub(crate) fn max_duration(spec: &JobSpec, grace: Duration) -> Duration {
     Duration::from_secs(u64::from(spec.timeout_seconds)) + max_shutdown_time(grace)
 }
 
-/// Returns the longest time that the init needs to stop. Covers grace periods for the running step, for the
-/// `always` steps and for stopping the last of them, plus time to drain their output.
+/// Returns the longest time that the init needs to stop the running steps and drain their output, with room to spare. An
+/// adopted init of release 0.6 also cleans up within this time.
 pub(crate) fn max_shutdown_time(grace: Duration) -> Duration {
     grace * 3 + DRAIN_TIMEOUT * 2 + Duration::from_secs(1)
+}
+
+/// Returns the longest time for the steps that run after a cancel or the job's time limit, and for stopping the last.
+pub(crate) fn max_cleanup_time(grace: Duration) -> Duration {
+    Duration::from_secs(stopping::CLEANUP_MINUTES * 60) + max_shutdown_time(grace)
 }

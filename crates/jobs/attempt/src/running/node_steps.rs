@@ -25,6 +25,8 @@ pub struct NodeSteps {
     tasks: JoinSet<(u32, NodeStepResult)>,
     /// Tracks workspace writes that cannot be aborted, and cleanup after a step.
     writes: TaskTracker,
+    /// Whether the last step was aborted while it ran.
+    was_aborted: bool,
 }
 
 impl NodeSteps {
@@ -46,6 +48,7 @@ impl NodeSteps {
         F: Future<Output = NodeStepResult> + Send + 'static,
     {
         self.last = Some(step);
+        self.was_aborted = false;
         let work = AssertUnwindSafe(work(self.writes.token())).catch_unwind();
         let task = async move { (step, work.await.unwrap_or(Err(StepError::Panicked))) };
         self.tasks.spawn(task.in_current_span());
@@ -73,7 +76,13 @@ impl NodeSteps {
 
     /// Aborts the running step without waiting for it.
     pub fn abort(&mut self) {
+        self.was_aborted |= !self.tasks.is_empty();
         self.tasks.abort_all();
+    }
+
+    /// Returns whether an aborted step is still at work, as a container is during its grace period.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.was_aborted && !(self.tasks.is_empty() && self.writes.is_empty())
     }
 
     /// Aborts the running step and waits for its writes and cleanup to finish.

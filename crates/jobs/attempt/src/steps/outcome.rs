@@ -2,7 +2,7 @@
 
 use containers::{Error, Exit};
 use domain::Outcome;
-use job_protocol::{disk, permit, work_wire};
+use job_protocol::{disk, permit, stopping, work_wire};
 use storage::logs;
 
 use crate::machine::size::JobSize;
@@ -33,6 +33,8 @@ impl Conclusion {
 pub enum StopCause {
     /// Someone cancelled the job, and it did not end in time.
     Cancelled,
+    /// Someone cancelled the job by force, so it had no time to clean up.
+    Forced,
     /// This node may no longer run the attempt.
     Killed,
     /// The init did not enforce the job's time limit.
@@ -74,6 +76,18 @@ pub const EXTERNAL_KILL_CODES: [i64; 3] = [128 + 9, 128 + 15, 255];
 pub const PERMIT_EXPIRED_CODES: [i64; 2] =
     [permit::EXPIRED_EXIT_CODE as i64, permit::EXPIRED_BEFORE_START_EXIT_CODE as i64];
 
+pub(crate) const REFUSED_SIGNALS: &str =
+    "cannot send signals to the programs of a step, so the whole job was ended";
+
+/// Returns the outcome of the step that the init could not stop, if it has ended the job for that reason.
+pub(crate) fn unstoppable_step(exit: &Result<Exit, Error>) -> Option<Outcome> {
+    match i32::try_from(exit.as_ref().ok()?.code).ok()? {
+        stopping::REFUSED_AT_TIMEOUT_EXIT_CODE => Some(Outcome::TimedOut),
+        stopping::REFUSED_AT_CANCEL_EXIT_CODE => Some(Outcome::Cancelled),
+        _ => None,
+    }
+}
+
 /// Returns the attempt's outcome and reason. The init's report normally wins, because the init saw the steps.
 /// But a cancel that nobody requested means that the container was stopped from outside, so the attempt is
 /// lost.
@@ -87,6 +101,7 @@ pub fn conclude(
     let was_oom_killed = exit.as_ref().is_ok_and(|exit| exit.oom_killed);
     let memory = size.out_of_memory_message();
     let out_of_memory = |reason| Conclusion { outcome: Outcome::Failed, reason, was_oom_killed };
+    let unstoppable = unstoppable_step(exit);
     let (outcome, reason) = match (end, cause, exit) {
         (Some((Outcome::Failed, reason)), _, _) if was_oom_killed => {
             return out_of_memory(format!("{reason}: {memory}"));
@@ -108,6 +123,16 @@ pub fn conclude(
             (Outcome::Failed, "its init reported that all steps were skipped".to_owned())
         }
         (Some(end), _, _) => end,
+        (None, Some(StopCause::Forced), _) => (Outcome::Cancelled, "cancelled by force".to_owned()),
+        (None, _, _) if unstoppable.is_some() => {
+            let outcome = match unstoppable {
+                _ if cancel_requested => Outcome::Cancelled,
+                Some(Outcome::TimedOut) => Outcome::TimedOut,
+                // The workflow itself has cancelled a background step.
+                _ => Outcome::Failed,
+            };
+            (outcome, REFUSED_SIGNALS.to_owned())
+        }
         (None, Some(StopCause::Cancelled), _) => {
             (Outcome::Cancelled, "cancelled; it did not end in time and was killed".to_owned())
         }

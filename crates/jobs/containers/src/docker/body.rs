@@ -58,14 +58,16 @@ pub(super) fn sidecar_container(
 ) -> Result<ContainerCreateBody, Error> {
     let mut binds = vec![bind(&spec.permit, PERMIT, "ro")?, bind(init, INIT, "ro")?];
     binds.extend(mounts(&spec.mounts)?);
-    let guarded = ["guard", "/troupe"].map(String::from).into_iter().chain(argv).collect();
+    let is_step = matches!(spec.part, ContainerRole::Step(_));
+    let guard = if is_step { job_protocol::stopping::STEP_GUARD_SUBCOMMAND } else { "guard" };
+    let guarded = [guard, "/troupe"].map(String::from).into_iter().chain(argv).collect();
     let mut body = ContainerCreateBody {
         image: Some(spec.image),
         entrypoint: Some(vec![INIT.into()]),
         cmd: Some(guarded),
         env: Some(variables(spec.env.iter().map(|(name, value)| (name, value)), &spec.extras.options)),
         labels: Some(container_labels(node, spec.attempt, spec.fence, spec.slot, &spec.part)),
-        // A service keeps the signal of its image. `troupe-init guard` forwards either to its child.
+        // A service keeps the signal of its image, which `troupe-init guard` forwards to its child.
         stop_signal: (!matches!(spec.part, ContainerRole::Service(_))).then(|| "SIGTERM".into()),
         host_config: Some(host_config(binds, spec.resources, spec.pids, &network)),
         ..Default::default()

@@ -123,6 +123,7 @@ impl AgentJob {
             // Outside of servers, Windows PowerShell refuses all script files by default.
             variables.insert(0, ("PSExecutionPolicyPreference".to_owned(), "Bypass".to_owned()));
         }
+        let owner = Arc::downgrade(self);
         let steps = Arc::new(Job {
             plan: Plan::decode(plan).map_err(io::Error::other)?,
             control: self.control.clone(),
@@ -130,6 +131,11 @@ impl AgentJob {
             shared: Arc::clone(&self.shared),
             variables,
             container: None,
+            abort: Box::new(move |code| {
+                if let Some(job) = owner.upgrade() {
+                    job.end(code, String::new());
+                }
+            }),
         });
         self.steps.get_or_init(|| Arc::clone(&steps));
         let job = Arc::clone(self);

@@ -54,13 +54,17 @@ pub fn forward_control_signals() {
 /// Starts a command and forwards SIGTERM to it, including a SIGTERM that arrives during the start.
 pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
     start_forwarding(SIGTERM);
-    // With a hook, std forks. Otherwise it uses glibc's posix_spawn, whose child ignores the signals 32 and 33.
-    // SAFETY: the hook does nothing.
-    let child = unsafe { command.pre_exec(|| Ok(())) }.spawn()?;
+    let child = spawn_with_default_signals(command)?;
     if let pending @ ..0 = COMMAND.swap(child.id() as i32, Ordering::SeqCst) {
         forward_signal(-pending);
     }
     Ok(child)
+}
+
+pub fn spawn_with_default_signals(command: &mut Command) -> io::Result<Child> {
+    // With a hook, std forks. Otherwise it uses glibc's posix_spawn, whose child ignores the signals 32 and 33.
+    // SAFETY: the hook does nothing.
+    unsafe { command.pre_exec(|| Ok(())) }.spawn()
 }
 
 /// Doubles the kernel's default limit for stacks, as GitHub's machines do. Any other limit was chosen, and stays.

@@ -3,6 +3,8 @@
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::mpsc;
+use std::thread;
 
 use libc::{ESRCH, PTRACE_EVENT_EXEC, PTRACE_EVENT_SECCOMP, SIGSTOP, sock_filter};
 use rustix::io::Errno;
@@ -52,6 +54,8 @@ pub enum Stop {
 enum Request {
     TraceMe,
     Attach,
+    Seize,
+    Interrupt,
     SetOptions,
     Resume { until: Until, signal: i32 },
 }
@@ -60,12 +64,43 @@ fn send(pid: i32, request: Request) -> io::Result<()> {
     let (number, data) = match request {
         Request::TraceMe => (libc::PTRACE_TRACEME, 0),
         Request::Attach => (libc::PTRACE_ATTACH, 0),
+        Request::Seize => (libc::PTRACE_SEIZE, 0),
+        Request::Interrupt => (libc::PTRACE_INTERRUPT, 0),
         Request::SetOptions => (libc::PTRACE_SETOPTIONS, OPTIONS),
         Request::Resume { until: Until::FilteredCall, signal } => (libc::PTRACE_CONT, signal),
         Request::Resume { until: Until::AnyCall, signal } => (libc::PTRACE_SYSCALL, signal),
     };
     // SAFETY: these requests touch no memory of ours.
     check(unsafe { libc::ptrace(number, pid, 0_usize, data as usize) }).map(drop)
+}
+
+/// Keeps processes from running, and from taking signals, until it is dropped. Their parents would notice STOP, and the
+/// kernel would answer it with HUP if the parent then ended. A process that may not be traced just goes on.
+pub struct Hold {
+    /// The kernel releases the processes when the thread that traces them ends.
+    _keeps_tracer: mpsc::Receiver<()>,
+}
+
+impl Hold {
+    pub fn begin(processes: Vec<u32>) -> Self {
+        let (to_owner, from_tracer) = mpsc::sync_channel(0);
+        let trace = move || {
+            processes.into_iter().for_each(interrupt_threads);
+            // The owner takes the first message. The second waits until the owner is gone.
+            let _released = to_owner.send(()).and_then(|()| to_owner.send(()));
+        };
+
+        // The job may have used up its processes. Nothing is held then.
+        let _held = thread::Builder::new().spawn(trace).map(|_| from_tracer.recv());
+        Self { _keeps_tracer: from_tracer }
+    }
+}
+
+fn interrupt_threads(process: u32) {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    for id in threads.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
+        let _held = send(id, Request::Seize).and_then(|()| send(id, Request::Interrupt));
+    }
 }
 
 /// Starts a command, and traces it and all its descendants. Returns its process id.

@@ -60,6 +60,8 @@ split_record! {
     /// for runs from before release 0.3 and their reruns, because these values must not change within a run.
     shared has_github_id_and_paths as "is_like_github": SinceFormat<3, bool>,
     shared rollback: SinceFormat<6, Option<Arc<crate::Rollback>>>,
+    /// Someone cancelled the run by force, so its jobs run no further step, not even one with `always()`.
+    own is_cancel_forced: SinceFormat<7, bool>,
 }
 
 impl RunKind {

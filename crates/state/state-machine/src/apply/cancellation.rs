@@ -2,8 +2,8 @@
 
 use cluster_state::ClusterState;
 use domain::{
-    JobChange, JobForm, JobId, JobState, Outcome, Reply, Right, RunChange, RunId, Subject, not_found,
-    wrong_state,
+    Capability, JobChange, JobForm, JobId, JobState, Outcome, Reply, Right, RunChange, RunId, Subject,
+    not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::{Apply, Authority, Effect, Entry};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelRun {
     pub run: RunId,
-    /// Also cancels jobs with `survives_cancel`.
+    /// Also cancels jobs with `survives_cancel`, and leaves no time for steps that clean up.
     pub force: bool,
 }
 
@@ -30,6 +30,10 @@ impl ApplyCommand for CancelRun {
         if run.outcome.is_some() {
             return Err(wrong_state(format!("run {id}"), "finished", "cancelling it"));
         }
+        if force && context.state.release.has(Capability::ForcedCancels) {
+            context.state.runs.update(&id, |run| run.is_cancel_forced = true.into());
+        }
+
         // A run that has not begun leaves nothing to clean up, so no job survives its cancel.
         let force =
             force || context.state.unapproved.contains(&id) || context.state.waits_in_concurrency_group(id);

@@ -2,6 +2,7 @@
 
 mod processes;
 mod session;
+mod tree;
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,6 +18,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub use processes::{JobProcesses, run_and_reap_orphans, spawn_detached};
 pub use session::Session;
+pub use tree::ProcessTree;
 
 /// A clock that goes on while the machine sleeps.
 #[cfg(target_os = "linux")]
@@ -88,11 +90,6 @@ impl ProcessGroup {
         let child = command.stdin(Stdio::null()).process_group(0).spawn()?;
         let group = Self(child.id());
         Ok((child, group))
-    }
-
-    /// Asks the processes to end.
-    pub fn interrupt(&self) {
-        self.signal(Signal::TERM);
     }
 
     pub fn kill(&self) {

@@ -18,11 +18,14 @@ use crate::sys::ProcessAction;
 const MARK_VARIABLE: &str = "RUNNER_TRACKING_ID";
 
 /// A process that has not ended.
-#[derive(Debug, PartialEq, Eq)]
-struct Process {
-    id: u32,
-    parent: u32,
-    has_mark: bool,
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Process {
+    pub id: u32,
+    pub parent: u32,
+    pub has_mark: bool,
+    pub is_sudo: bool,
+    /// Known only on Linux.
+    pub handles_term: bool,
 }
 
 pub struct JobProcesses {
@@ -46,60 +49,91 @@ impl JobProcesses {
 
     pub fn list(&self) -> io::Result<BTreeSet<u32>> {
         let all = all_processes(&self.mark)?;
-        let mut found = BTreeSet::from_iter(all.iter().filter(|one| one.has_mark).map(|one| one.id));
-        loop {
-            // The `getsid` of rustix assumes that no session is 0, but that of a kernel thread is.
-            // SAFETY: the call takes only a number.
-            let session = |one: &Process| unsafe { libc::getsid(one.id as i32) } as u32;
-            let is_new_child = |one: &&Process| {
-                !found.contains(&one.id) && (found.contains(&one.parent) || found.contains(&session(one)))
-            };
-            let children = Vec::from_iter(all.iter().filter(is_new_child).map(|one| one.id));
-            if children.is_empty() {
-                return Ok(found);
-            }
-            found.extend(children);
-        }
+        Ok(with_descendants(&all, all.iter().filter(|one| one.has_mark).map(|one| one.id).collect()))
     }
 
     /// No error if a process has ended meanwhile.
     pub fn apply(&self, action: ProcessAction, processes: &BTreeSet<u32>) {
-        let (signal, name) = match action {
-            ProcessAction::Suspend => (Signal::STOP, "-STOP"),
-            ProcessAction::Resume => (Signal::CONT, "-CONT"),
-            ProcessAction::Kill => (Signal::KILL, "-KILL"),
+        let signal = match action {
+            ProcessAction::Suspend => Signal::STOP,
+            ProcessAction::Resume => Signal::CONT,
+            ProcessAction::Kill => Signal::KILL,
         };
-        let is_forbidden =
-            |id: &&u32| to_pid(**id).and_then(|id| process::kill_process(id, signal)) == Err(Errno::PERM);
-        let of_root = Vec::from_iter(processes.iter().filter(is_forbidden).map(u32::to_string));
-        if !of_root.is_empty() {
-            // The job has used sudo, so this process may too. What stays shows in the next list.
-            let mut sudo = Command::new("sudo");
-            sudo.args(["-n", "kill", name]).args(of_root).stdin(Stdio::null()).stderr(Stdio::null());
-            drop(sudo.status());
-        }
+        // What stays shows in the next list.
+        let _refused = send_signal(signal, processes);
     }
 }
 
+/// Adds each process whose parent, or the leader of whose session, is among those found.
+pub(super) fn with_descendants(all: &[Process], mut found: BTreeSet<u32>) -> BTreeSet<u32> {
+    loop {
+        // The `getsid` of rustix assumes that no session is 0, but that of a kernel thread is.
+        // SAFETY: the call takes only a number.
+        let session = |one: &Process| unsafe { libc::getsid(one.id as i32) } as u32;
+        let is_new_child = |one: &&Process| {
+            !found.contains(&one.id) && (found.contains(&one.parent) || found.contains(&session(one)))
+        };
+        let children = Vec::from_iter(all.iter().filter(is_new_child).map(|one| one.id));
+        if children.is_empty() {
+            return found;
+        }
+        found.extend(children);
+    }
+}
+
+/// Fails if the system refuses the signal for a process. No error if one has ended meanwhile.
+pub(super) fn send_signal(signal: Signal, processes: &BTreeSet<u32>) -> io::Result<()> {
+    let mut result = Ok(());
+    let mut of_others = Vec::new();
+    for id in processes {
+        match to_pid(*id).and_then(|id| process::kill_process(id, signal)) {
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(Errno::PERM) => of_others.push(id.to_string()),
+            Err(error) => result = Err(error.into()),
+        }
+    }
+
+    if !of_others.is_empty() && !send_signal_as_root(signal, &of_others) {
+        return Err(Errno::PERM.into());
+    }
+    result
+}
+
+/// The job has used sudo, so this process may too. Many images have `kill` only as a command of the shell.
+fn send_signal_as_root(signal: Signal, processes: &[String]) -> bool {
+    let script = format!("kill -{} {}", signal.as_raw(), processes.join(" "));
+    let mut sudo = Command::new("sudo");
+    sudo.args(["-n", "sh", "-c", &script]).stdin(Stdio::null()).stderr(Stdio::null());
+    sudo.status().is_ok_and(|status| status.success())
+}
+
 #[cfg(target_os = "linux")]
-fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
+pub(super) fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
     let read = |entry: std::fs::DirEntry| {
         let id = entry.file_name().to_str()?.parse().ok()?;
         let status = std::fs::read(entry.path().join("stat")).ok()?;
         // The name before these fields may contain anything.
         let status = String::from_utf8_lossy(&status);
-        let fields = Vec::from_iter(status.rsplit_once(") ")?.1.split(' '));
+        let (head, fields) = status.rsplit_once(") ")?;
+        let fields = Vec::from_iter(fields.split(' '));
         // A process whose first thread has ended looks like a zombie, but may have other threads.
         let has_ended = matches!(*fields.first()?, "Z" | "X") && *fields.get(17)? == "1";
         let variables = std::fs::read(entry.path().join("environ")).unwrap_or_default();
         let has_mark = variables.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes());
-        (!has_ended).then_some(Process { id, parent: fields.get(1)?.parse().ok()?, has_mark })
+        let handled_signals = fields.get(31).and_then(|bits| bits.parse::<u64>().ok()).unwrap_or(0);
+        (!has_ended).then_some(Process {
+            id,
+            parent: fields.get(1)?.parse().ok()?,
+            has_mark,
+            is_sudo: head.ends_with(" (sudo"),
+            handles_term: handled_signals & (1 << (libc::SIGTERM - 1)) != 0,
+        })
     };
     Ok(std::fs::read_dir("/proc")?.flatten().filter_map(read).collect())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
+pub(super) fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
     let with_variables = if cfg!(target_os = "macos") { "-E" } else { "-e" };
     let mut ps = Command::new("/bin/ps");
     ps.args([
@@ -132,7 +166,9 @@ fn parse_ps_line(line: &str, mark: &str) -> Option<Process> {
     let id = words.next()?.parse().ok()?;
     let parent = words.next()?.parse().ok()?;
     let has_ended = words.next()?.starts_with('Z');
-    (!has_ended).then(|| Process { id, parent, has_mark: words.any(|word| word == mark) })
+    let is_sudo = words.clone().next().is_some_and(|program| program.rsplit('/').next() == Some("sudo"));
+    let has_mark = words.any(|word| word == mark);
+    (!has_ended).then_some(Process { id, parent, has_mark, is_sudo, handles_term: false })
 }
 
 /// Starts the first process of a machine, so that it outlives the login that starts it.
@@ -158,9 +194,9 @@ mod tests {
         let parse = |line| parse_ps_line(line, "ID=a");
         assert_eq!(
             parse("  12     1 Ss   sleep 9 X=1 ID=a"),
-            Some(Process { id: 12, parent: 1, has_mark: true })
+            Some(Process { id: 12, parent: 1, has_mark: true, ..Process::default() })
         );
-        assert_eq!(parse("12 1 S sleep 9 ID=ab"), Some(Process { id: 12, parent: 1, has_mark: false }));
+        assert_eq!(parse("12 1 S sleep 9 ID=ab"), Some(Process { id: 12, parent: 1, ..Process::default() }));
         assert_eq!(parse("12 1 Z+ <defunct>"), None);
     }
 }

@@ -96,12 +96,6 @@ impl ProcessGroup {
         Ok((child, Self(Arc::new(GroupHandles { job, leader, signals }))))
     }
 
-    /// Asks the processes to end, by Ctrl-C.
-    pub fn interrupt(&self) {
-        // This fails only if the step has ended.
-        drop((&self.0.signals).write_all(&[0]));
-    }
-
     pub fn kill(&self) {
         self.0.job.terminate();
     }
@@ -110,5 +104,32 @@ impl ProcessGroup {
         // SAFETY: the handle lives through the call.
         let result = unsafe { WaitForSingleObject(self.0.leader.as_raw_handle(), INFINITE) };
         check((result == WAIT_OBJECT_0).into())
+    }
+}
+
+/// The programs of a step. None of them can leave its job object.
+pub struct ProcessTree(ProcessGroup);
+
+impl ProcessTree {
+    pub fn mark(_command: &mut Command, _order: u32) {}
+
+    pub fn new(group: ProcessGroup, _order: u32) -> Self {
+        Self(group)
+    }
+
+    /// Sends Ctrl-C to the programs that share the step's console.
+    pub fn interrupt(&mut self) {
+        // This fails only if the step has ended.
+        drop((&self.0.0.signals).write_all(&[0]));
+    }
+
+    /// Returns false if that is unknown.
+    pub fn has_ended(&mut self) -> bool {
+        self.0.0.job.count_processes().is_ok_and(|count| count == 0)
+    }
+
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.0.kill();
+        Ok(())
     }
 }

@@ -10,7 +10,8 @@ use std::ptr::{null, null_mut};
 use windows_sys::Win32::Foundation::{HANDLE, HANDLE_FLAG_INHERIT, SetHandleInformation};
 use windows_sys::Win32::System::JobObjects::{
     AssignProcessToJobObject, CreateJobObjectW, JOB_OBJECT_LIMIT_DIE_ON_UNHANDLED_EXCEPTION,
-    JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE, JOBOBJECT_EXTENDED_LIMIT_INFORMATION, JobObjectBasicProcessIdList,
+    JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE, JOBOBJECT_BASIC_ACCOUNTING_INFORMATION,
+    JOBOBJECT_EXTENDED_LIMIT_INFORMATION, JobObjectBasicAccountingInformation, JobObjectBasicProcessIdList,
     JobObjectExtendedLimitInformation, OpenJobObjectW, QueryInformationJobObject, SetInformationJobObject,
     TerminateJobObject,
 };
@@ -58,6 +59,23 @@ impl JobObject {
     pub(super) fn add(&self, process: HANDLE) -> io::Result<()> {
         // SAFETY: the call checks both handles.
         check(unsafe { AssignProcessToJobObject(self.0.as_raw_handle(), process) })
+    }
+
+    pub(super) fn count_processes(&self) -> io::Result<u32> {
+        let mut counts = JOBOBJECT_BASIC_ACCOUNTING_INFORMATION::default();
+        let size = size_of_val(&counts) as u32;
+        // SAFETY: `counts` has the type that this class writes, and lives through the call.
+        check(unsafe {
+            let class = JobObjectBasicAccountingInformation;
+            QueryInformationJobObject(
+                self.0.as_raw_handle(),
+                class,
+                (&raw mut counts).cast(),
+                size,
+                null_mut(),
+            )
+        })?;
+        Ok(counts.ActiveProcesses)
     }
 
     pub(super) fn terminate(&self) {

@@ -1,0 +1,44 @@
+//! Stops the programs of a step: asks them first, and kills those that are left after the grace period.
+
+use std::io;
+use std::thread;
+use std::time::Duration;
+
+use crate::state::{Deadline, SharedState};
+use crate::sys::ProcessTree;
+
+/// Programs that are not children of the init do not report their end.
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// How long to repeat KILL for the programs that were being started meanwhile.
+const KILL_MS: u64 = 1000;
+
+/// Returns as soon as all programs have ended. Fails if some are left because the system refuses signals.
+pub fn stop_programs(mut tree: ProcessTree, shared: &SharedState, grace_ms: u64) -> io::Result<()> {
+    tree.interrupt();
+    // A limit of 0 would mean no limit.
+    if wait_for_end(&mut tree, shared, shared.deadline_after(grace_ms.max(1))) {
+        return Ok(());
+    }
+
+    let deadline = shared.deadline_after(KILL_MS);
+    loop {
+        let killed = tree.kill();
+        if tree.has_ended() {
+            return Ok(());
+        }
+        if shared.has_passed(deadline) {
+            return killed;
+        }
+        thread::park_timeout(CHECK_INTERVAL);
+    }
+}
+
+fn wait_for_end(tree: &mut ProcessTree, shared: &SharedState, deadline: Option<Deadline>) -> bool {
+    while !tree.has_ended() {
+        if shared.has_passed(deadline) {
+            return false;
+        }
+        thread::park_timeout(CHECK_INTERVAL);
+    }
+    true
+}
