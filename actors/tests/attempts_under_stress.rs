@@ -41,6 +41,8 @@ struct Silent {
     list: bool,
     /// Unlike the others, this request then waits for ever instead of failing.
     stop: bool,
+    /// The start takes effect, and its request then waits for ever.
+    start_hangs: bool,
     /// Lists containers as created, as while their start is under way. The value answers `has_started`.
     starting: Option<bool>,
 }
@@ -76,6 +78,13 @@ impl ContainerEngine for Slow {
     }
     fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
         let started = self.inner.start(spec);
+        if self.silent.borrow().start_hangs {
+            let hang = |answer| {
+                drop(self.answer(true, answer));
+                std::future::pending()
+            };
+            return started.then(hang).boxed();
+        }
         started.map(|answer| self.answer(self.silent.borrow().start, answer)).boxed()
     }
     fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {
@@ -229,6 +238,20 @@ async fn unanswered_start_is_undone_before_the_end_is_reported() {
     assert_eq!(processes(&slow).await, 0);
     assert_eq!(finished.outcome, Outcome::Cancelled, "{finished:?}");
     assert!(rig.output().await.starts_with("begun\n"), "its output is in the log");
+}
+
+#[tokio::test]
+async fn kill_ends_the_wait_for_a_start_and_removes_its_container() {
+    let (rig, slow) = slow(135, &spec(vec![run("sleep 600")]));
+    slow.silent.send_replace(Silent { start_hangs: true, ..Silent::default() });
+    let mut running = rig.begin(false);
+    crate::support::until("the start hangs", async || *slow.unanswered.borrow() > 0).await;
+    assert_eq!(processes(&slow).await, 1);
+
+    running.kill.cancel();
+    let finished = running.end().await;
+    assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
+    assert_eq!(processes(&slow).await, 0);
 }
 
 /// Restarts the node while an attempt runs and the engine does not answer.

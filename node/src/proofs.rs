@@ -29,14 +29,24 @@ pub(crate) async fn prove_files(tasks: TaskBoard) {
 }
 
 pub(crate) async fn prove_engine(tasks: TaskBoard, engine: Arc<dyn ContainerEngine>) {
+    // On a loaded machine a trial takes longer than a proof may, so it runs beside the proof.
+    tokio::join!(repeat(&tasks, Task::EngineProof, || check_engine(&*engine)), run_trials(&*engine));
+}
+
+async fn check_engine(engine: &dyn ContainerEngine) -> Result<(), String> {
     // A ping on a dead connection must not hold up the next one.
-    let ping = || async {
-        match tokio::time::timeout(SLOWEST_PROOF, engine.ping()).await {
-            Ok(answered) => answered.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("it has not answered a ping within {} s", SLOWEST_PROOF.as_secs())),
-        }
-    };
-    repeat(&tasks, Task::EngineProof, ping).await;
+    match tokio::time::timeout(SLOWEST_PROOF, engine.ping()).await {
+        Ok(Ok(())) => engine.check_starts().map_err(|fault| fault.to_string()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("it has not answered a ping within {} s", SLOWEST_PROOF.as_secs())),
+    }
+}
+
+async fn run_trials(engine: &dyn ContainerEngine) {
+    loop {
+        engine.run_trial_if_in_doubt().await;
+        tokio::time::sleep(PROOF_INTERVAL).await;
+    }
 }
 
 pub(crate) async fn prove_syncs(tasks: TaskBoard, data: PathBuf) {

@@ -551,7 +551,7 @@ fn stalled_voter_is_named_by_its_first_proof_and_does_not_count() {
     let problems = problems_of(&facts, "progress");
     assert_eq!(problems.len(), 2, "{problems:?}");
     assert!(problems[0].starts_with("n2 cannot sync to disk"), "{problems:?}");
-    assert!(problems[1].starts_with("n1 cannot reach the container engine"), "{problems:?}");
+    assert!(problems[1].starts_with("n1 cannot use the container engine"), "{problems:?}");
 }
 
 #[test]

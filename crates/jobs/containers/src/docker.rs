@@ -51,6 +51,8 @@ mod service_view;
 mod shared_ranges;
 mod sidecars;
 mod snapshots;
+mod start_trial;
+mod start_watch;
 mod subnets;
 mod triggers;
 mod upper_layer;
@@ -65,6 +67,7 @@ use domain::NodeId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use network_guard::NetworkGuard;
+use tokio::time::Instant;
 
 use self::classify_error::request_error;
 pub use self::cleanup::RemovalError;
@@ -75,7 +78,7 @@ pub use self::options::{DockerOptions, OwnFolders};
 pub use self::registries::Registry;
 use super::{
     ContainerEngine, ContainerId, ContainerSpec, Error, Exit, Footprint, ListedContainer, PreparingEngine,
-    SidecarEngine,
+    SidecarEngine, StartFault,
 };
 
 #[derive(Debug)]
@@ -198,6 +201,18 @@ impl ContainerEngine for DockerEngine {
 
     fn ping(&self) -> BoxFuture<'_, Result<(), Error>> {
         async move { self.engine()?.ping().await }.boxed()
+    }
+
+    fn check_starts(&self) -> Result<(), StartFault> {
+        self.engine.get().map_or(Ok(()), |engine| engine.starts.ledger.lock().check(Instant::now()))
+    }
+
+    fn run_trial_if_in_doubt(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(engine) = self.engine.get() {
+                engine.run_trial_if_in_doubt().await;
+            }
+        })
     }
 
     fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {

@@ -13,6 +13,7 @@ mod reachable;
 mod rights;
 pub mod runner_images;
 pub mod sidecar;
+mod start_ledger;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,11 +31,12 @@ pub use docker::{DockerEngine, DockerOptions, EngineFacts, OwnFolders, Registry,
 pub use fake::FakeEngine;
 pub use first_process::FirstProcess;
 pub use footprint::Footprint;
-pub use memory::MemoryEngine;
+pub use memory::{MemoryEngine, MemoryReading};
 pub use prepared::PreparingEngine;
 pub use reachable::Reachable;
 pub use rights::Rights;
-pub use sidecar::{ContainerExtras, ContainerRole, SidecarEngine, SidecarSpec};
+pub use sidecar::{Bytestream, ContainerExtras, ContainerRole, SidecarEngine, SidecarSpec};
+pub use start_ledger::StartFault;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ContainerId(pub String);
@@ -242,6 +244,17 @@ pub trait ContainerEngine: Send + Sync + 'static {
     /// Checks that the engine answers.
     fn ping(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+    /// Checks, by its answers so far, that the engine starts containers. Sends no request.
+    ///
+    /// # Errors
+    /// Returns the evidence that it does not.
+    fn check_starts(&self) -> Result<(), StartFault> {
+        Ok(())
+    }
+    /// Starts an empty container if a request was slow or has failed, and none has started since.
+    fn run_trial_if_in_doubt(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
     /// Starts the network guard, unless it is serving already or is off.
     fn ensure_network_guard(&self) -> BoxFuture<'_, Result<(), Error>> {

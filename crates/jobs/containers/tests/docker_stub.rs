@@ -1,6 +1,7 @@
 //! Tests the Docker executor with a misbehaving engine: a stub on its own socket that gives the answers that
 //! a test sets.
 
+mod starts;
 mod stub;
 mod upkeep;
 
@@ -225,11 +226,12 @@ async fn failed_start_is_blamed_on_the_job_the_machine_or_the_engine() -> Result
         assert_eq!(matches!(&error, Error::Unreachable(_)), !jobs, "{error:?}");
     }
     // Someone removed the network. The container is removed, so that the next try creates both again.
+    let earlier_removals = stub.count("DELETE");
     stub.says(Method::DELETE, "/containers/c1", Say::This(204, ""));
     stub.says(Method::POST, "/containers/c1/start", Say::This(404, r#"{"message":"network x not found"}"#));
     let error = start().await.err().ok_or("it started")?;
     assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
-    assert_eq!(stub.count("DELETE"), 1);
+    assert_eq!(stub.count("DELETE"), earlier_removals + 1);
     Ok(())
 }
 

@@ -71,7 +71,7 @@ impl Row {
             (Hang::SlowSyncs(_) | Hang::RoundTrip(..=LONGEST_ROUND_TRIP), _) => &[],
             (Hang::StalledSyncs, _) => &[("progress", &["NODE cannot sync"]), ("workers", &["NODE", "sync"])],
             (Hang::FrozenEngine, _) => {
-                &[("progress", &["NODE cannot reach the container engine"]), ("workers", &["NODE", "engine"])]
+                &[("progress", &["NODE cannot use the container engine"]), ("workers", &["NODE", "engine"])]
             }
             (Hang::NoDescriptors, _) => {
                 &[("progress", &["NODE cannot open files"]), ("workers", &["NODE", "open files"])]

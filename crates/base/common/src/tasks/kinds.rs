@@ -128,7 +128,11 @@ tasks! {
         "unless that machine was suspended, check its load, its swapping, and any limit on the node's processor time",
     ),
     SyncProof => proof("sync_proof", "sync to disk", "check the disk of node.data_dir on that node"),
-    EngineProof => proof("engine_proof", "reach the container engine", "check Docker on that node, or restart it"),
+    EngineProof => proof(
+        "engine_proof",
+        "use the container engine",
+        "check Docker and containerd on that node, or restart them",
+    ),
     ChangeProof => proof(
         "change_proof",
         "make changes",

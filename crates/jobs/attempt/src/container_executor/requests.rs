@@ -14,8 +14,9 @@ use crate::inputs::plan;
 pub(super) const MAX_ENGINE_TRIES: u32 = 30;
 
 impl RunningAttempt {
-    /// Retries a request until the engine answers, the attempt is stopped, or the retries run out. Never
-    /// abandons an in-flight request, because only the response tells whether it took effect.
+    /// Retries a request until the engine answers, the attempt is stopped, or the retries run out. Only a kill
+    /// abandons a request in flight. It may still take effect, but a container that starts late finds its permit
+    /// withdrawn, and is removed with the attempt's others.
     pub(super) async fn retry_engine<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, AttemptError>
     where
         F: Future<Output = Result<T, Error>>,
@@ -28,7 +29,7 @@ impl RunningAttempt {
             if self.task.cancel.is_cancelled() {
                 return Err(AttemptError::Cancelled);
             }
-            match request().await {
+            match self.unless_killed(Box::pin(request())).await? {
                 Ok(value) => return Ok(value),
                 Err(error @ (Error::Unreachable(_) | Error::NoLease)) if tries < MAX_ENGINE_TRIES => {
                     tries += 1;

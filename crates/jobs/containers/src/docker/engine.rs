@@ -21,6 +21,7 @@ use super::ledger::Ledger;
 use super::options::{DockerOptions, OwnFolders};
 use super::registry_relay::RegistryRelay;
 use super::running_builds::RunningBuilds;
+use super::start_watch::StartWatch;
 use crate::eviction::Budget;
 use crate::{ContainerExtras, Reachable};
 
@@ -32,6 +33,7 @@ pub(super) struct Engine {
     pub(super) init: PathBuf,
     pub(super) images: Images,
     pub(super) builds: RunningBuilds,
+    pub(super) starts: Arc<StartWatch>,
     pub(super) ledger: Arc<Ledger>,
     pub(super) budget: Budget,
     pub(super) evictor: Mutex<Evictor>,
@@ -78,13 +80,15 @@ impl Engine {
         let docker = Docker::connect_with_host(&address)?.with_timeout(*answer);
         let relay = RegistryRelay::new(docker.clone(), options);
         let ledger = Arc::new(Ledger::open(options.ledger.clone()));
-        let images = Images::new(docker.clone(), options, Arc::clone(&ledger));
+        let starts = Arc::<StartWatch>::default();
+        let images = Images::new(docker.clone(), options, Arc::clone(&ledger), Arc::clone(&starts));
         Ok(Self {
             docker,
             node,
             init,
             images,
             builds: RunningBuilds::default(),
+            starts,
             ledger,
             budget: options.budget,
             evictor: Mutex::default(),

@@ -73,7 +73,7 @@ impl GuardHelper {
         host.auto_remove = Some(true);
         engine.create_helper(&name, ACTION, body).await?;
         let output = engine.attach_output(&ContainerId(name.clone())).await?;
-        engine.docker.start_container(&name, None).await.map_err(|error| start_error(ACTION, &error))?;
+        engine.start_container(&name).await.map_err(|error| start_error(ACTION, &error))?;
         // A proxy in front of the engine may hide its version.
         let version = engine.docker.version().await.ok().and_then(|about| about.version);
         let major = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());

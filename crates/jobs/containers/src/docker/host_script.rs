@@ -3,6 +3,8 @@
 //! A helper container runs it, so a node need not be root and may itself run in a container. The helper uses an
 //! empty image created here, because no file from a job's image may run with its rights.
 
+use std::sync::Arc;
+
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig};
 use bollard::query_parameters as query;
 use futures::TryStreamExt;
@@ -10,6 +12,7 @@ use futures::TryStreamExt;
 use super::classify_error::{excerpt, start_error};
 use super::engine::Engine;
 use crate::Error;
+use crate::start_ledger::RequestKind;
 
 /// Where the helper container sees the host's files.
 pub(super) const HOST_ROOT: &str = "/machine";
@@ -73,8 +76,10 @@ impl Engine {
         let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         // The engine goes on if the caller is dropped. The task tells a later removal when the container exists.
         let docker = self.docker.clone();
-        let creation =
-            self.helper_creations.spawn(async move { docker.create_container(Some(options), body).await });
+        let starts = Arc::clone(&self.starts);
+        let creation = self.helper_creations.spawn(async move {
+            starts.observe(RequestKind::Creation, docker.create_container(Some(options), body)).await
+        });
         let created = creation.await.map_err(|error| Error::Unreachable(error.into()))?;
         created.map(drop).map_err(|e| start_error(action, &e))
     }
@@ -88,7 +93,7 @@ impl Engine {
     }
 
     async fn run_helper(&self, name: &str, action: &'static str) -> Result<String, Error> {
-        self.docker.start_container(name, None).await.map_err(|e| start_error(action, &e))?;
+        self.start_container(name).await.map_err(|e| start_error(action, &e))?;
         let exit = self.wait_for_exit(name.to_owned()).await?;
         let output = String::from_utf8_lossy(&self.tail_output(name, OUTPUT_LINES).await?).into_owned();
         match exit.code {

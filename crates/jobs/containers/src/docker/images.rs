@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
+use bollard::errors::Error as Bollard;
 use bollard::models::ImageInspect;
 use bollard::query_parameters as query;
 use futures::StreamExt;
@@ -22,7 +23,9 @@ use super::responses::parse_leniently;
 use super::ledger::Ledger;
 use super::private_images::PrivateImages;
 use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_url_safe_auth};
+use super::start_watch::StartWatch;
 use crate::eviction::Kind;
+use crate::start_ledger::RequestKind;
 
 /// Minimum time between two pulls of an image named in the node's configuration. Most jobs use these images
 /// and would have to wait for each pull.
@@ -39,6 +42,7 @@ pub(super) type ImageLock = tokio::sync::Mutex<Option<(Instant, String)>>;
 #[derive(Debug)]
 pub(super) struct Images {
     pub(super) docker: Docker,
+    pub(super) starts: Arc<StartWatch>,
     pub(super) is_podman: tokio::sync::OnceCell<bool>,
     /// A client whose timeout exceeds `stall`, because the engine answers a pull only once it has progress to
     /// report.
@@ -82,7 +86,12 @@ pub(super) fn image_names(image: &ImageInspect) -> Vec<String> {
 }
 
 impl Images {
-    pub(super) fn new(docker: Docker, options: &DockerOptions, ledger: Arc<Ledger>) -> Self {
+    pub(super) fn new(
+        docker: Docker,
+        options: &DockerOptions,
+        ledger: Arc<Ledger>,
+        starts: Arc<StartWatch>,
+    ) -> Self {
         let stall = options.pull_stall;
         let pauses = options.pull_pauses;
         let own = options.own_images.clone();
@@ -96,6 +105,7 @@ impl Images {
         let locks = Mutex::default();
         Self {
             docker,
+            starts,
             is_podman: tokio::sync::OnceCell::new(),
             long_timeout_client,
             stall,
@@ -200,16 +210,21 @@ impl Images {
             others.extend([own.clone(), format!("localhost/{image}")]);
         }
         for name in others {
-            if parse_leniently(self.docker.inspect_image(&name).await).is_ok() {
+            if self.ask_about(&name).await.is_ok() {
                 return Ok(name);
             }
         }
         Ok(own)
     }
 
+    /// If containerd stores the images, this is a job's first request that hangs with it.
+    async fn ask_about(&self, name: &str) -> Result<ImageInspect, Bollard> {
+        parse_leniently(self.starts.observe(RequestKind::Query, self.docker.inspect_image(name)).await)
+    }
+
     /// Inspects a local image. Unlike `find`, fails if the image is missing.
     pub(super) async fn inspect(&self, image: &str) -> Result<ImageInspect, Error> {
-        let found = parse_leniently(self.docker.inspect_image(&self.local_name(image).await?).await);
+        let found = self.ask_about(&self.local_name(image).await?).await;
         found.map_err(|e| classify_error::start_error("inspect the image", &e))
     }
 
@@ -312,7 +327,7 @@ impl Images {
     }
 
     pub(super) async fn find(&self, image: &str) -> Result<Option<ImageInspect>, Error> {
-        match parse_leniently(self.docker.inspect_image(&self.local_name(image).await?).await) {
+        match self.ask_about(&self.local_name(image).await?).await {
             Ok(found) => Ok(Some(found)),
             Err(error) => match classify_error::status(&error) {
                 // The image is missing or its name is invalid. The pull reports which.

@@ -81,9 +81,7 @@ impl Engine {
     async fn create_inspection_container(&self, image: &str) -> Result<String, Error> {
         let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
-        let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let created =
-            self.docker.create_container(Some(options), self.inspection_container_body(image)).await;
+        let created = self.create_container(Some(&name), self.inspection_container_body(image)).await;
         created.map_err(|e| start_error("create a container to look at its files", &e))?;
         Ok(name)
     }
@@ -97,9 +95,8 @@ impl Engine {
         let _one_look_at_a_time = self.paths.lock().await;
         let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
-        let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let body = ContainerCreateBody { entrypoint: None, ..self.inspection_container_body(id) };
-        match self.docker.create_container(Some(options), body).await {
+        match self.create_container(Some(&name), body).await {
             Err(e) if error_text(&e).to_lowercase().contains("no command specified") => {
                 return Ok((None, None));
             }

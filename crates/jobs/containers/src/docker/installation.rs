@@ -5,6 +5,7 @@ use bollard::models::SystemInfo;
 use super::classify_error::{request_error, status};
 use super::engine::Engine;
 use crate::Error;
+use crate::start_ledger::RequestKind;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Unsuitable {
@@ -40,7 +41,7 @@ impl Engine {
     /// Asks the engine until it has passed once, so that the node notices when it is replaced.
     pub(super) async fn check_installation(&self) -> Result<(), Error> {
         let ask = || async {
-            let about = match self.docker.info().await {
+            let about = match self.starts.observe(RequestKind::Query, self.docker.info()).await {
                 // A proxy in front of the engine may block this request.
                 Err(e) if matches!(status(&e), Some(403 | 404)) => return Ok(()),
                 about => about.map_err(|e| request_error("report its settings", &e))?,

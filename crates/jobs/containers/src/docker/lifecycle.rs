@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use bollard::errors::Error as Bollard;
-use bollard::models::{ContainerCreateBody, ContainerStateStatusEnum};
+use bollard::models::{ContainerCreateBody, ContainerCreateResponse, ContainerStateStatusEnum};
 use bollard::query_parameters as query;
 use domain::{AttemptId, Fence};
 use faults::{Bug, Point};
@@ -25,6 +25,7 @@ use super::labels::parse_container;
 use super::networks::restrict_lookups;
 use super::responses::parse_leniently;
 use super::{body, podman};
+use crate::start_ledger::RequestKind;
 use crate::{ContainerId, ContainerRole, ContainerSpec, Error, Exit, Lease, ListedContainer};
 
 /// A container that was just created, or adopted from an earlier request.
@@ -94,11 +95,10 @@ impl Engine {
         body.host_config.get_or_insert_default().cgroup_parent = self.memory_group_for(attempt, &role).await;
         self.adapt(&mut body, Some(slot)).await?;
 
-        let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
-        let name_conflict = match self.docker.create_container(Some(options), body).await {
+        let name_conflict = match self.create_container(Some(name), body).await {
             Ok(created) => return Ok(CreatedContainer { id: ContainerId(created.id), was_started: false }),
             Err(error) if is_name_taken(&error) => error,
-            Err(error) => return Err(start_error("create the container", &error)),
+            Err(error) => return Err(self.assign_blame(start_error("create the container", &error)).await),
         };
 
         let is_wanted = |listed: &ListedContainer| {
@@ -139,13 +139,27 @@ impl Engine {
             return Err(Error::NoLease);
         }
 
-        if let Err(error) = self.docker.start_container(&id.0, None).await {
+        if let Err(error) = self.start_container(&id.0).await {
             if is_not_found(&error) {
                 self.discard(id).await;
             }
-            return Err(start_error("start the container", &error));
+            return Err(self.assign_blame(start_error("start the container", &error)).await);
         }
         Ok(())
+    }
+
+    pub(super) async fn create_container(
+        &self,
+        name: Option<&str>,
+        body: ContainerCreateBody,
+    ) -> Result<ContainerCreateResponse, Bollard> {
+        let options = name
+            .map(|name| query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() });
+        self.starts.observe(RequestKind::Creation, self.docker.create_container(options, body)).await
+    }
+
+    pub(super) async fn start_container(&self, id: &str) -> Result<(), Bollard> {
+        self.starts.observe(RequestKind::Start, self.docker.start_container(id, None)).await
     }
 
     /// Removes a container that cannot start because its network or another dependency is gone, so that the

@@ -52,7 +52,7 @@ impl Engine {
             AttachContainerOptions { stream: true, stdin: true, stdout: true, ..Default::default() };
         let attached = self.docker.attach_container(&name, Some(options)).await;
         let attachment = attached.map_err(|error| request_error(ACTION, &error))?;
-        self.docker.start_container(&name, None).await.map_err(|error| start_error(ACTION, &error))?;
+        self.start_container(&name).await.map_err(|error| start_error(ACTION, &error))?;
         Ok(NetworkHolder { name, _attachment: attachment })
     }
 }

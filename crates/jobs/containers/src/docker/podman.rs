@@ -9,6 +9,7 @@ use common::error::with_context;
 use super::classify_error::{excerpt, request_error, status};
 use super::engine::Engine;
 use crate::sidecar::ServiceHealth;
+use crate::start_ledger::RequestKind;
 use crate::{ContainerId, Error};
 
 /// Docker's defaults for a health check.
@@ -52,7 +53,7 @@ pub(super) fn dependents(error_text: &str) -> impl Iterator<Item = &str> {
 impl super::images::Images {
     pub(super) async fn is_podman(&self) -> Result<bool, Error> {
         let ask = || async {
-            match self.docker.version().await {
+            match self.starts.observe(RequestKind::Query, self.docker.version()).await {
                 Ok(about) => {
                     Ok(about.components.iter().flatten().any(|part| part.name.starts_with("Podman")))
                 }

@@ -44,9 +44,9 @@ impl Engine {
             .get_or_insert_default()
             .extend([ATTEMPT, FENCE, WARM].map(|name| (name.to_owned(), String::new())));
         self.adapt(&mut body, Some(slot)).await?;
-        let created = self.docker.create_container(None::<query::CreateContainerOptions>, body).await;
+        let created = self.create_container(None, body).await;
         let id = created.map_err(|e| start_error("create the container", &e))?.id;
-        self.docker.start_container(&id, None).await.map_err(|e| start_error("start the container", &e))?;
+        self.start_container(&id).await.map_err(|e| start_error("start the container", &e))?;
         Ok(ContainerId(id))
     }
 

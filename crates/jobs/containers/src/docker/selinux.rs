@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::classify_error::{request_error, status};
 use super::engine::Engine;
 use crate::Error;
+use crate::start_ledger::RequestKind;
 
 /// What the option `z` gives to the files of a mount.
 const SHARED_LABEL: &str = "system_u:object_r:container_file_t:s0";
@@ -42,7 +43,7 @@ impl Engine {
     }
 
     async fn uses_selinux(&self) -> Result<bool, Error> {
-        match self.docker.info().await {
+        match self.starts.observe(RequestKind::Query, self.docker.info()).await {
             Ok(about) => Ok(about.security_options.iter().flatten().any(|option| option == "name=selinux")),
             // A proxy in front of the engine may block this endpoint.
             Err(error) if matches!(status(&error), Some(403 | 404)) => Ok(false),
