@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::setup_support::{MAIN, Project, docker, line};
+use crate::setup_support::{MAIN, Project, docker, line, until};
 use crate::trust_support::comment;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +64,10 @@ jobs:
     project.set_workflow(
         "on: push
 jobs:
-  a: {runs-on: linux, steps: [run: dd if=/dev/zero bs=1300M count=1 | sleep 600]}
+  a:
+    runs-on: linux
+    steps:
+      - run: dd if=/dev/zero bs=1300M count=1 | (until [ -e /tmp/go ]; do sleep 0.1; done; cat >/dev/null)
   b:
     runs-on: linux
     steps:
@@ -72,19 +75,30 @@ jobs:
     );
     let team = &project.team;
     let runs = team.send("push", &team.push_of(MAIN, "ann")).await;
-    let path = format!("/v1/runs/{}", runs[0]);
-    let run =
-        team.node.get_until(&path, "the borrower ends", |run| run["jobs"][0]["outcome"].is_string()).await;
-    let borrower = &run["jobs"][0];
-    assert_eq!(borrower["outcome"], "failed");
+    let path = format!("/v1/jobs/{}.0/attempts", runs[0]);
+    let has_ended = |attempts: &serde_json::Value| attempts["items"][0]["outcome"].is_string();
+    let attempts = team.node.get_until(&path, "the borrower ends", has_ended).await;
+    let borrower = &attempts["items"][0];
+    assert_eq!(borrower["outcome"], "lost");
     assert!(
         borrower.to_string().contains("its share is 1024 MiB, and the rest was no longer idle"),
-        "{run:#}"
+        "{attempts:#}"
     );
-    for container in project.docker("ps -q") {
-        docker(&format!("exec {container} touch /tmp/go"));
-    }
-    assert_eq!(team.ended(&runs[0]).await.run["jobs"][1]["outcome"], "succeeded");
+
+    // The second attempt reserves the whole node, so it follows the neighbour.
+    let run_path = format!("/v1/runs/{}", runs[0]);
+    until("the neighbour and the second attempt end", async || {
+        for container in project.docker("ps -q") {
+            docker(&format!("exec {container} touch /tmp/go"));
+        }
+        team.node.get(&run_path).await.1["outcome"].is_string()
+    })
+    .await;
+
+    let ended = team.ended(&runs[0]).await;
+    ended.is("protected_ref", "succeeded");
+    assert_eq!(ended.run["jobs"][0]["attempts"], 2);
+    assert_eq!(ended.run["jobs"][1]["attempts"], 1);
     project.stop().await;
 }
 

@@ -6,6 +6,15 @@ use futures::stream::BoxStream;
 
 use super::Error;
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryReading {
+    /// What the attempt uses, without cached files.
+    pub bytes: u64,
+    /// The kernel has killed one of its processes, although it has never reached its own limit. So the machine, or a
+    /// control group above the attempt, has run out of memory. False if the node cannot see that.
+    pub was_killed_below_limit: bool,
+}
+
 pub trait MemoryEngine: Send + Sync {
     /// Makes the containers that the attempt starts from now on draw on one limit. The CPUs of `size` are their
     /// common weight.
@@ -18,6 +27,6 @@ pub trait MemoryEngine: Send + Sync {
     /// If the attempt has a group, stops its containers and removes the group.
     fn remove_group(&self, attempt: AttemptId) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Reports again and again how many bytes the attempt uses, without cached files. The stream never ends.
-    fn measure(&self, attempt: AttemptId, may_have_sidecars: bool) -> BoxStream<'_, u64>;
+    /// Reports again and again what the attempt uses. The stream never ends.
+    fn measure(&self, attempt: AttemptId, may_have_sidecars: bool) -> BoxStream<'_, MemoryReading>;
 }

@@ -72,7 +72,7 @@ impl ClusterState {
         let of_fork = job.labels.iter().filter(|label| *label == FORKS_LABEL);
         let labels = labels.iter().chain(of_fork).collect();
         let mut kind = JobDefinition { labels, mapping: mapping.map(Arc::new).into(), ..job.clone() };
-        if job.sizing.is_unsized {
+        if job.sizing.is_unsized && !*job.sizing.has_raised_memory {
             (kind.resources, *kind.sizing) = self.size_of_unsized_job(&size, Some(repo));
         }
         Some(kind)

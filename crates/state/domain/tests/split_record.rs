@@ -11,7 +11,7 @@ const JOB: &str = concat!(
     r#""spread":true,"environment":"live","losses":2,"failures":1,"node":4,"fence":5,"labels":["big","linux"],"#,
     r#""resources":{"cpu_millis":6,"memory_mib":7},"queued_at":8,"placed_at":9,"started_at":10,"#,
     r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null,"#,
-    r#""sizing":{"is_unsized":false,"has_idle_cpus":false,"has_fair_memory":false},"closed_pools":null,"waits_since":0,"is_of_fork":false,"#,
+    r#""sizing":{"is_unsized":false,"has_idle_cpus":false,"has_fair_memory":false,"has_raised_memory":false},"closed_pools":null,"waits_since":0,"is_of_fork":false,"#,
     r#""needed_release":null,"ranks_from":0,"network":null,"needs_network_guard":false,"#,
     r#""effects":"None","has_empty_environment":false,"follows_effects":false,"is_refused":false,"mapping":null}"#
 );

@@ -41,6 +41,10 @@ impl ContainerFeatures for ContainerMachine {
         self.expected_owner.get().copied()
     }
 
+    fn reclaimed_memory_mib(&self) -> Option<u32> {
+        self.memory_guard.reclaimed_mib()
+    }
+
     fn home<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, Result<Option<String>, FilesError>> {
         container_files::home(self, step).boxed()
     }

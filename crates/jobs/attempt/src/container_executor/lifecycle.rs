@@ -66,10 +66,10 @@ impl MachineLifecycle for ContainerMachine {
     ) -> BoxFuture<'a, Conclusion> {
         let executor = &self.executor;
         Box::pin(async move {
-            if let Some(why) = self.memory_guard.finish()
+            if let Some(verdict) = self.memory_guard.finish()
                 && matches!(conclusion.outcome, Outcome::Failed | Outcome::Lost)
             {
-                conclusion = Conclusion::new(Outcome::Failed, why);
+                conclusion = Conclusion::new(verdict.outcome(), verdict.reason);
             }
             if conclusion.outcome == Outcome::Succeeded
                 && running.inputs.is_builder

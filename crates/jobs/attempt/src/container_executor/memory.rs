@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::size::MIB;
-use containers::{Error, ListedState};
-use domain::{AttemptId, Resources};
+use containers::{Error, ListedState, MemoryReading};
+use domain::{AttemptId, Outcome, Resources};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -52,11 +52,32 @@ pub(super) async fn share_limit(
     Ok(())
 }
 
+/// Why an attempt has run out of memory, if the engine's exit status does not tell.
+#[derive(Debug, Clone)]
+pub(super) struct MemoryVerdict {
+    pub(super) reason: String,
+    /// What the attempt had in use, if others have taken back what it had borrowed. None if it has exceeded its limit.
+    reclaimed_mib: Option<u32>,
+}
+
+impl MemoryVerdict {
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.reclaimed_mib.is_some() { Outcome::Lost } else { Outcome::Failed }
+    }
+
+    pub(super) fn into_error(self) -> AttemptError {
+        match self.outcome() {
+            Outcome::Lost => AttemptError::node(self.reason),
+            _ => AttemptError::job(self.reason),
+        }
+    }
+}
+
 /// Watches the memory of one attempt.
 #[derive(Default)]
 pub(super) struct MemoryGuard {
     task: Mutex<JoinSet<()>>,
-    stop_reason: Arc<OnceLock<String>>,
+    verdict: Arc<OnceLock<MemoryVerdict>>,
 }
 
 impl MemoryGuard {
@@ -68,16 +89,20 @@ impl MemoryGuard {
                 executor: Arc::clone(executor),
                 attempt: running.task.attempt,
                 size: running.inputs.size,
-                stop_reason: Arc::clone(&self.stop_reason),
+                verdict: Arc::clone(&self.verdict),
             };
             task.spawn(account.watch(running.may_have_sidecars()).in_current_span());
         }
     }
 
-    /// Ends the guard. Returns its reason, if it has stopped the attempt.
-    pub(super) fn finish(&self) -> Option<String> {
+    /// Ends the guard. Returns its verdict, if the attempt has run out of memory.
+    pub(super) fn finish(&self) -> Option<MemoryVerdict> {
         self.task.lock().abort_all();
-        self.stop_reason.get().cloned()
+        self.verdict.get().cloned()
+    }
+
+    pub(super) fn reclaimed_mib(&self) -> Option<u32> {
+        self.verdict.get()?.reclaimed_mib
     }
 }
 
@@ -86,21 +111,34 @@ struct Account {
     executor: Arc<ContainerExecutor>,
     attempt: AttemptId,
     size: JobSize,
-    stop_reason: Arc<OnceLock<String>>,
+    verdict: Arc<OnceLock<MemoryVerdict>>,
 }
 
 impl Account {
     async fn watch(self, may_have_sidecars: bool) {
         let Some(memory) = self.executor.engine.memory() else { return };
         let mut readings = memory.measure(self.attempt, may_have_sidecars);
-        while let Some(bytes) = readings.next().await {
+        let mut peak = 0;
+
+        while let Some(MemoryReading { bytes, was_killed_below_limit }) = readings.next().await {
             let used = bytes / MIB;
+            peak = used.max(peak);
+
+            // The kernel was faster than this guard.
+            if was_killed_below_limit && self.is_borrowing(peak) {
+                self.verdict.get_or_init(|| self.judge(Overdraft::AboveShare, peak));
+            }
+
             let Some(overdraft) = self.record(used) else { continue };
-            self.stop_reason.get_or_init(|| self.explain(overdraft, used));
+            self.verdict.get_or_init(|| self.judge(overdraft, used));
             if let Err(error) = self.stop_containers().await {
                 tracing::warn!(%error, "cannot stop an attempt that uses too much memory; retrying");
             }
         }
+    }
+
+    fn is_borrowing(&self, used: u64) -> bool {
+        self.size.idle_memory_mib > 0 && used > u64::from(self.size.limits.memory_mib)
     }
 
     fn record(&self, used: u64) -> Option<Overdraft> {
@@ -109,19 +147,28 @@ impl Account {
         // Only a borrower can be stopped for the node's sake, and its limit is all that the node has for jobs.
         let missing_reserve = if used > share { missing_reserve_mib().unwrap_or(0) } else { 0 };
         let node = NodeMemory { for_jobs: limit, missing_reserve };
-        self.executor.memory.lock().record(self.attempt, MemoryUse { used, share, limit }, node)
+        let is_marked =
+            self.is_borrowing(used) && self.executor.node.replica.view().is_marked(self.attempt.job);
+        self.executor.memory.lock().record(self.attempt, MemoryUse { used, share, limit, is_marked }, node)
     }
 
-    fn explain(&self, overdraft: Overdraft, used: u64) -> String {
-        let limit = match overdraft {
-            Overdraft::AboveLimit => JobSize { memory_option: None, ..self.size }.describe_memory_limit(),
-            Overdraft::AboveShare => format!(
-                "its share is {} MiB, and the rest was no longer idle; to reserve more, set {}",
-                self.size.limits.memory_mib,
-                self.size.memory_setting()
-            ),
-        };
-        format!("out of memory: the node stopped the job at {used} MiB; {limit}")
+    fn judge(&self, overdraft: Overdraft, used: u64) -> MemoryVerdict {
+        match overdraft {
+            Overdraft::AboveLimit => {
+                let limit = JobSize { memory_option: None, ..self.size }.describe_memory_limit();
+                let reason = format!("out of memory: the node stopped the job at {used} MiB; {limit}");
+                MemoryVerdict { reason, reclaimed_mib: None }
+            }
+            Overdraft::AboveShare => {
+                let reason = format!(
+                    "lost its borrowed memory at {used} MiB: its share is {} MiB, and the rest was no longer idle; \
+                     to reserve more from the start, set {}",
+                    self.size.limits.memory_mib,
+                    self.size.memory_setting()
+                );
+                MemoryVerdict { reason, reclaimed_mib: Some(u32::try_from(used).unwrap_or(u32::MAX)) }
+            }
+        }
     }
 
     async fn stop_containers(&self) -> Result<(), Error> {

@@ -14,6 +14,8 @@ pub struct MemoryUse {
     pub share: u64,
     /// More than the share if the attempt may use idle memory.
     pub limit: u64,
+    /// A marked attempt may have acted outside, so it is not repeated if it is stopped.
+    pub is_marked: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +46,7 @@ impl MemoryLedger {
         self.uses.insert(attempt, reading);
         if reading.used > reading.limit + TOLERANCE_MIB {
             self.overdrafts.entry(attempt).or_insert(Overdraft::AboveLimit);
-        } else if self.is_short(node) && self.largest_borrower() == Some(attempt) {
+        } else if self.is_short(node) && self.first_to_stop() == Some(attempt) {
             self.overdrafts.insert(attempt, Overdraft::AboveShare);
         }
         self.overdrafts.get(&attempt).copied()
@@ -61,9 +63,10 @@ impl MemoryLedger {
         used.saturating_sub(node.for_jobs + TOLERANCE_MIB).max(node.missing_reserve) > released
     }
 
-    fn largest_borrower(&self) -> Option<AttemptId> {
+    /// Returns the borrower that is furthest above its share. Marked attempts come last.
+    fn first_to_stop(&self) -> Option<AttemptId> {
         let running = self.uses.iter().filter(|(id, _)| !self.overdrafts.contains_key(id));
         let borrowers = running.filter(|(_, one)| one.used.min(one.limit) > one.share);
-        borrowers.max_by_key(|(_, one)| one.used - one.share).map(|(id, _)| *id)
+        borrowers.max_by_key(|(_, one)| (!one.is_marked, one.used - one.share)).map(|(id, _)| *id)
     }
 }

@@ -17,6 +17,7 @@ use traced::blocking;
 
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
+use super::memory::MemoryVerdict;
 use super::{actions, docker_server, job_engine, memory, mounts, services, work_link};
 use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::error::AttemptError;
@@ -55,7 +56,9 @@ impl PreparedMachine for PreparedContainer<'_> {
                 Ok(id) => id,
                 // The memory guard stops containers that use spare memory when the node needs it back. If the guard has
                 // stopped this job's containers, report the guard's reason instead of the error that followed.
-                Err(error) => return Err(machine.memory_guard.finish().map_or(error, AttemptError::job)),
+                Err(error) => {
+                    return Err(machine.memory_guard.finish().map_or(error, MemoryVerdict::into_error));
+                }
             };
             let id = machine.container.get_or_init(|| id);
             if running.inputs.is_builder {

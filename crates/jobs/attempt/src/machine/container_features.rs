@@ -29,6 +29,8 @@ pub(crate) trait ContainerFeatures: Send + Sync {
     fn names(&self, slot: u16) -> Option<NameLookup<'_>>;
     /// Returns the ids of the job's user, for files that the node writes before the init has started.
     fn expected_owner(&self) -> Option<(u32, u32)>;
+    /// Returns what the job had in use when it lost the memory that it had borrowed. None if it has lost none.
+    fn reclaimed_memory_mib(&self) -> Option<u32>;
     /// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
     fn home<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, Result<Option<String>, FilesError>>;
 

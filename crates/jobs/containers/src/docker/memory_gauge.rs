@@ -11,7 +11,7 @@ use futures::StreamExt;
 use super::DockerEngine;
 use super::classify_error::request_error;
 use super::engine::Engine;
-use crate::{ContainerId, ContainerRole, Error, ListedState};
+use crate::{ContainerId, ContainerRole, Error, ListedState, MemoryReading};
 
 const KERNEL_INTERVAL: Duration = Duration::from_millis(100);
 /// Asking the engine costs far more than reading a file.
@@ -29,15 +29,15 @@ impl MemoryGauge {
         Self { attempt, may_have_sidecars, file: None }
     }
 
-    pub(super) async fn next_reading(&mut self, docker: &DockerEngine) -> u64 {
+    pub(super) async fn next_reading(&mut self, docker: &DockerEngine) -> MemoryReading {
         loop {
             tokio::time::sleep(if self.file.is_some() { KERNEL_INTERVAL } else { ENGINE_INTERVAL }).await;
-            if let Some(bytes) = self.file.as_deref().and_then(read_statistics) {
-                return bytes;
+            if let Some(reading) = self.file.as_deref().and_then(read_group) {
+                return reading;
             }
             self.file = None;
             match self.ask_engine(docker).await {
-                Ok(bytes) => return bytes,
+                Ok(bytes) => return MemoryReading { bytes, was_killed_below_limit: false },
                 Err(error) => tracing::debug!(%error, "cannot measure the memory of an attempt; retrying"),
             }
         }
@@ -86,9 +86,36 @@ fn statistics_file(groups: &str, name: &str) -> Option<PathBuf> {
     Some(group.join("memory.stat"))
 }
 
+fn read_group(statistics: &Path) -> Option<MemoryReading> {
+    let bytes = read_statistics(statistics)?;
+    let read = |name: &str| fs::read_to_string(statistics.with_file_name(name)).ok();
+    Some(MemoryReading { bytes, was_killed_below_limit: was_killed_below_limit(read).unwrap_or(false) })
+}
+
 fn read_statistics(file: &Path) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
-    used_bytes(|name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()))
+    used_bytes(|name| counter(&text, name))
+}
+
+fn counter(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// `read` returns a file of the control group. `oom_kill` counts the kills for any limit, also for the machine's.
+fn was_killed_below_limit(read: impl Fn(&str) -> Option<String>) -> Option<bool> {
+    // Version 2 counts in `oom` how often the group, or one below it, has failed at its own limit.
+    if let Some(events) = read("memory.events") {
+        return Some(counter(&events, "oom_kill")? > 0 && counter(&events, "oom")? == 0);
+    }
+
+    if counter(&read("memory.oom_control")?, "oom_kill")? == 0 {
+        return Some(false);
+    }
+
+    // Version 1 keeps only the peak, which may stay a little below a limit that a request has exceeded.
+    let bytes = |name: &str| read(name)?.trim().parse::<u64>().ok();
+    let peak = bytes("memory.max_usage_in_bytes")?.max(bytes("memory.memsw.max_usage_in_bytes").unwrap_or(0));
+    Some(peak < bytes("memory.limit_in_bytes")? / 100 * 95)
 }
 
 async fn ask_statistics(engine: &Engine, id: &ContainerId) -> Result<u64, Error> {
@@ -114,6 +141,28 @@ fn used_bytes(field: impl Fn(&str) -> Option<u64>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kill_for_the_machine_is_told_from_one_at_the_own_limit() {
+        let second = |events| vec![("memory.events", events)];
+        let first = |control, peak| {
+            let limit = ("memory.limit_in_bytes", "1000\n");
+            vec![("memory.oom_control", control), ("memory.max_usage_in_bytes", peak), limit]
+        };
+
+        for (files, expected) in [
+            (second("max 0\noom 0\noom_kill 1\n"), Some(true)),
+            (second("max 9\noom 1\noom_kill 1\n"), Some(false)),
+            (second("max 0\noom 0\noom_kill 0\n"), Some(false)),
+            (first("oom_kill_disable 0\noom_kill 1\n", "600\n"), Some(true)),
+            (first("oom_kill_disable 0\noom_kill 1\n", "998\n"), Some(false)),
+            (first("oom_kill_disable 0\noom_kill 0\n", "600\n"), Some(false)),
+            (Vec::new(), None),
+        ] {
+            let read = |name: &str| files.iter().find(|file| file.0 == name).map(|file| file.1.to_owned());
+            assert_eq!(was_killed_below_limit(read), expected, "{files:?}");
+        }
+    }
 
     #[test]
     fn group_is_found_under_both_versions_and_drivers() {

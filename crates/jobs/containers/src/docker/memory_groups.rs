@@ -20,7 +20,7 @@ use super::labels::NODE;
 use super::lifecycle::container_name;
 use super::memory_gauge::MemoryGauge;
 use super::responses::parse_leniently;
-use crate::{ContainerRole, Error, MemoryEngine};
+use crate::{ContainerRole, Error, MemoryEngine, MemoryReading};
 
 const SCRIPT: &str = include_str!("memory_group.sh");
 const ACTION: &str = "change the control group of a job";
@@ -144,7 +144,7 @@ impl MemoryEngine for DockerEngine {
         async move { self.engine()?.remove_memory_group(attempt).await }.boxed()
     }
 
-    fn measure(&self, attempt: AttemptId, may_have_sidecars: bool) -> BoxStream<'_, u64> {
+    fn measure(&self, attempt: AttemptId, may_have_sidecars: bool) -> BoxStream<'_, MemoryReading> {
         let gauge = MemoryGauge::new(attempt, may_have_sidecars);
         futures::stream::unfold(gauge, move |mut gauge| async move {
             Some((gauge.next_reading(self).await, gauge))

@@ -22,6 +22,8 @@ pub struct AttemptDetails {
     pub failure: SinceFormat<5, Option<Box<FailureExcerpt>>>,
     /// None if no guard has watched the attempt.
     pub network: SinceFormat<5, Option<Box<StoredNetworkRecord>>>,
+    /// The MiB that the attempt had in use when it lost the memory that it had borrowed. 0 if it lost none.
+    pub reclaimed_memory_mib: SinceFormat<7, u32>,
 }
 
 /// Begins the comment that a pull request gets about its failures.

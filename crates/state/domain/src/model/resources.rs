@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Capability, Release};
+use crate::{Capability, Release, SinceFormat};
 
 /// The resources that a job takes, or that a node has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -41,6 +41,16 @@ pub struct Sizing {
     pub has_idle_cpus: bool,
     /// The job's memory depends on its node: see [`Capacity::fair_memory_mib`].
     pub has_fair_memory: bool,
+    /// An attempt has lost borrowed memory, so the job reserves more than its fair part.
+    pub has_raised_memory: SinceFormat<7, bool>,
+}
+
+impl Sizing {
+    /// Returns whether the job may use idle memory beyond what it reserves, if its run is trusted enough.
+    #[must_use]
+    pub fn borrows_memory(self) -> bool {
+        self.has_fair_memory || *self.has_raised_memory
+    }
 }
 
 /// What a node offers.

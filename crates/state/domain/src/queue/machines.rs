@@ -46,7 +46,7 @@ impl Machine {
         };
         let has_idle_cpus = self.cpu_millis.is_none();
         let has_fair_memory = self.memory_mib.is_none();
-        (resources, Sizing { is_unsized: true, has_idle_cpus, has_fair_memory })
+        (resources, Sizing { is_unsized: true, has_idle_cpus, has_fair_memory, ..Sizing::default() })
     }
 
     pub(super) fn check(&self, at: &str) -> Result<(), PolicyError> {
