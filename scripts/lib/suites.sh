@@ -42,6 +42,9 @@ readonly FIRST_REAL_TESTS='(
 
 readonly GOLDEN_DATA='package(chaos) and binary(main) and test(/^(golden|migration)::/)'
 
+# One short story for each way in which an effect could happen twice, or a job could be stopped for nothing.
+readonly EFFECT_STORIES='package(chaos) and binary(main) and test(/^once::/) and not test(/^once::(check_finds|random)_/)'
+
 # These tests are costly, and repeat what another one shows, or check that a simulation notices planted bugs.
 readonly COSTLY_REPEATS='(
     package(chaos) and test(/^(golden::every_node_|migration::exported_settings_)/)
@@ -69,7 +72,7 @@ promise_tests() {
 # Prints the filter of a suite, or fails if there is no such suite.
 suite_filter() {
     local quick="not ($SYSTEM_TESTS or $SLOWER_TESTS)" in_ci
-    in_ci="(not ($SYSTEM_TESTS or $COMPILER_TESTS) or $GOLDEN_DATA) and not $COSTLY_REPEATS or $(promise_tests)"
+    in_ci="(not ($SYSTEM_TESTS or $COMPILER_TESTS) or $GOLDEN_DATA or $EFFECT_STORIES) and not $COSTLY_REPEATS or $(promise_tests)"
     case $1 in
     quick) echo "$quick" ;;
     standard) echo "$quick or $FIRST_REAL_TESTS" ;;

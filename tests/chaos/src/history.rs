@@ -259,6 +259,9 @@ pub struct Attempt {
     pub fence: u64,
     pub outcome: Option<String>,
     pub reason: String,
+    /// When its first step started. 0 if none has.
+    #[serde(default)]
+    pub started_at: u64,
     /// When its end was recorded, in milliseconds of the cluster's time. 0 before that.
     #[serde(default)]
     pub finished_at: u64,
@@ -311,7 +314,7 @@ pub struct History {
     pub workers: usize,
     /// The leader's lease in milliseconds.
     pub lease_ms: u64,
-    /// For how many milliseconds jobs that are safe to run twice go on without a lease.
+    /// For how many milliseconds jobs that hold no lock go on without a lease.
     pub safe_job_ms: u64,
     /// When the machine booted. Scripts measure time from then.
     pub booted: Nanos,

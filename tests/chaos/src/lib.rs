@@ -6,6 +6,7 @@
 
 pub mod browser;
 pub mod client;
+pub mod disks;
 pub mod drill;
 pub mod engine;
 pub mod evidence;
@@ -21,6 +22,7 @@ pub mod languages;
 pub mod losses;
 pub mod migration;
 pub mod missing;
+pub mod once;
 pub mod oracle;
 pub mod project;
 pub mod prometheus;

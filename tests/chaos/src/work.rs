@@ -59,7 +59,7 @@ pub enum Kind {
     Diamond,
     /// One job that fails, one that is skipped because of it, and one that always runs.
     Broken,
-    /// One job in a concurrency group that takes longer than a lease. It is not safe to run twice.
+    /// One job in a concurrency group that takes longer than a lease. It ends with its node's lease.
     Exclusive,
 }
 

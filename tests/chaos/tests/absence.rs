@@ -129,7 +129,7 @@ async fn result_of_a_cut_off_worker_counts_unless_another_node_has_taken_its_job
     };
 
     let run = cut_off_during_a_job().await;
-    worker.logs("attempts that are safe to run twice go on").await;
+    worker.logs("attempts that hold no lock go on").await;
     peer.health_with("no link to node-2, where jobs were running").await;
     cluster.heal();
     end_scripts(&cluster);
@@ -152,7 +152,7 @@ async fn build_ends_when_no_peer_returns_in_time() {
     let run = cluster.nodes[0].submit(&json!({ "script": COUNT, "memory_mib": 64 })).await;
     until_counting(&cluster.nodes[0], &format!("{run}.0")).await;
     cluster.nodes[0].kill();
-    cluster.nodes[1].logs("attempts that are safe to run twice go on").await;
+    cluster.nodes[1].logs("attempts that hold no lock go on").await;
     until("the container has ended", async || containers(&cluster).is_empty().then_some(())).await;
 }
 
@@ -225,7 +225,7 @@ async fn leader_that_has_lost_its_quorum_keeps_its_build_beside_a_deployment() {
     until_counting(&cluster.nodes[0], &deploy).await;
 
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
-    cluster.nodes[0].logs("attempts that are safe to run twice go on").await;
+    cluster.nodes[0].logs("attempts that hold no lock go on").await;
     // The absence must also outlast the lease as the leader counts it. Without a quorum, the leader
     // shows no sign of that.
     tokio::time::sleep(REST_OF_LEADER_LEASE).await;

@@ -33,6 +33,7 @@ mod moves;
 mod network;
 mod old_git;
 mod old_runs;
+mod once;
 mod partitions;
 mod pausing;
 mod planted;

@@ -2,39 +2,17 @@
 //! `TROUPE_EXECUTOR=docker` gives it containers, which are then newer than the disks.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use chaos::cluster::{Cluster, Plan, text};
-use chaos::node::Node;
+use chaos::disks::{restore_snapshot, take_snapshot};
 use chaos::{missing, until};
 use fixtures::wait::{Wait, saw};
 use rand::prelude::*;
-use rustix::process::Signal;
 use serde_json::json;
 
 /// `safe_job_ms` keeps its default of 30 minutes, which is far beyond the limit of any wait here.
 const SHORT_LEASES: &str = "leases = { leader_ms = 10000, node_ms = 8000 }\n";
-
-/// Copies the data directory at one moment, as a snapshot of the volume does.
-fn take_snapshot(node: &Node) {
-    node.signal(Signal::STOP);
-    // `cp` fails if a job removes a file meanwhile. A snapshot would lack that file too.
-    Command::new("cp").arg("-aT").arg(node.data()).arg(node.dir.join("snapshot")).output().unwrap();
-    node.signal(Signal::CONT);
-}
-
-/// Kills the node, and replaces its data directory with the snapshot. The lock file tells the cluster whether it is
-/// the same directory as before, as it is after a whole disk was rolled back.
-fn restore_snapshot(node: &mut Node, keeps_lock_file: bool) {
-    node.kill();
-    let replaced = node.dir.join("replaced");
-    fs::rename(node.data(), &replaced).unwrap();
-    fs::rename(node.dir.join("snapshot"), node.data()).unwrap();
-    if keeps_lock_file {
-        fs::rename(replaced.join("lock"), node.data().join("lock")).unwrap();
-    }
-}
 
 /// Starts a job that only that node suits for each of these indexes, and waits until all run. They end once the file
 /// `end` exists.

@@ -67,6 +67,14 @@ pub enum Rule {
     CarriedTypes,
     /// A workflow that a pull request hides gets a failed run.
     HiddenWorkflowsFail,
+    /// A job that is lost after its mark is not tried again unasked.
+    MarkedJobsEnd,
+    /// An attempt whose machine was set back gets no second mark.
+    OneMark,
+    /// A marked attempt is not given up ahead of its node.
+    MarkedAttemptsStay,
+    /// A cluster's only peer stops no job for lack of a lease.
+    OnlyPeerKeepsJobs,
 }
 
 #[cfg(feature = "test-faults")]

@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use chaos::drill::{Drill, What, run};
+use chaos::once::times::{measure_mark, measure_restarts, measure_takeovers};
 use chaos::queue::{self, MIN_JOBS};
 use clap::Parser;
 
@@ -30,6 +31,24 @@ enum Mode {
         /// Number of jobs, 40 to 10000.
         #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(MIN_JOBS as u64..=10_000))]
         jobs: u64,
+    },
+    /// Kill a follower and the leader in turn, and measure when a job that has just begun runs again.
+    Takeovers {
+        /// Number of deaths of each, 1 to 1000.
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=1000))]
+        trials: u64,
+    },
+    /// Restart a node for 25 seconds, and report whether it keeps an old job.
+    Restarts {
+        /// Seconds for which the job runs before the first restart, 1 to 3600.
+        #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=3600))]
+        age_seconds: u64,
+    },
+    /// Run a job with and without a secret in its second step, and measure what the mark adds.
+    Mark {
+        /// Number of runs of each, 1 to 1000.
+        #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1000))]
+        pairs: u64,
     },
 }
 
@@ -58,6 +77,21 @@ fn main() -> std::io::Result<ExitCode> {
             let report = runtime.block_on(queue::run(jobs as usize));
             print(&report, json, |report| print!("{report}"))?;
             report.all_passed()
+        }
+        Mode::Takeovers { trials } => {
+            let takeovers = runtime.block_on(measure_takeovers(trials as usize));
+            print(&takeovers, json, |takeovers| print!("{takeovers}"))?;
+            true
+        }
+        Mode::Restarts { age_seconds } => {
+            let restarts = runtime.block_on(measure_restarts(age_seconds));
+            print(&restarts, json, |restarts| print!("{restarts}"))?;
+            true
+        }
+        Mode::Mark { pairs } => {
+            let cost = runtime.block_on(measure_mark(pairs as usize));
+            print(&cost, json, |cost| print!("{cost}"))?;
+            true
         }
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })

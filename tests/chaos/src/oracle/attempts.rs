@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn only_safe_jobs_may_overlap_and_only_for_their_time() {
+    fn only_jobs_without_a_lock_may_overlap_and_only_for_their_time() {
         for (kind, safe_job_ms, expected) in [
             (Kind::Short, 1000, &[][..]),
             (Kind::Short, 100, &[Invariant::NoOverlap]),
@@ -176,6 +176,14 @@ mod tests {
             sample.history.safe_job_ms = safe_job_ms;
             assert_eq!(found(&sample), expected, "{kind:?} with {safe_job_ms} ms");
         }
+    }
+
+    #[test]
+    fn job_in_a_group_may_overlap_until_its_first_step() {
+        let (mut sample, run) = overlapping(Kind::Exclusive);
+        sample.history.safe_job_ms = 1000;
+        sample.attempt(&run, 0, 1).started_at = 0;
+        assert_eq!(found(&sample), []);
     }
 
     #[test]

@@ -85,7 +85,12 @@ impl<'a> Facts<'a> {
     pub fn time_without_lease(&self, container: &Container) -> Nanos {
         let run = container.attempt.split('.').next().and_then(|id| self.runs.get(id));
         let is_exclusive = run.and_then(|run| self.kind(run)) == Some(Kind::Exclusive);
-        if is_exclusive { 0 } else { self.history.safe_job_ms * MILLI }
+
+        // Its container starts before the first step, and only that step brings the mark.
+        let attempt =
+            self.attempts_of(container.job()).iter().find(|attempt| attempt.id == container.attempt);
+        let is_marked = is_exclusive && attempt.is_none_or(|attempt| attempt.started_at > 0);
+        if is_marked { 0 } else { self.history.safe_job_ms * MILLI }
     }
 
     pub fn attempts_of(&self, job: &str) -> &[Attempt] {

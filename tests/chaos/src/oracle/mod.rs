@@ -38,7 +38,8 @@ pub enum Invariant {
     OneOutcome,
     /// A job's outcome follows from its script, its needs, a cancel, or too many losses.
     ExpectedOutcome,
-    /// Attempts of a job do not run at the same time, unless it is safe to run twice.
+    /// Attempts of a job do not run at the same time, if they have a mark and a concurrency group. Others
+    /// do so for at most `leases.safe_job_ms`.
     NoOverlap,
     /// When an attempt has ended, so has its container.
     OverIsOver,

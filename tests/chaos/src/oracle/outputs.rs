@@ -19,8 +19,9 @@ pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
             let whole = matches!(attempt.outcome.as_deref(), Some("succeeded" | "failed"));
             let nothing = Output::default();
             let output = facts.history.outputs.get(&attempt.id).unwrap_or(&nothing);
-            // Only an attempt that never got to its container may have no log.
-            if whole || output.log.is_some() || facts.started(&job.id).any(|one| one.attempt == attempt.id) {
+            // Only an attempt that never got to its first step may have no log.
+            let has_container = facts.started(&job.id).any(|one| one.attempt == attempt.id);
+            if whole || output.log.is_some() || has_container && attempt.started_at > 0 {
                 judgement.expect(Invariant::OutputExact, log(run, planned, attempt, number, output, whole));
             }
             if let Some(text) = &output.log {

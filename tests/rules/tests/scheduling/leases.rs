@@ -72,16 +72,16 @@ fn candidates_have_a_recent_heartbeat_of_their_present_boot_and_offer_all_slots(
     let absence = |heartbeat| {
         let mut table = LeaseTable::new(LEASE);
         table.renew(heartbeat).unwrap();
-        let absence = table.unavailable_nodes(&cluster.state, at(6)).remove(&NODE);
-        assert_eq!(table.candidates(&cluster.state, at(6)).is_empty(), absence.is_some());
+        let absence = table.unavailable_nodes(&cluster.state, at(5)).remove(&NODE);
+        assert_eq!(table.candidates(&cluster.state, at(5)).is_empty(), absence.is_some());
         absence
     };
     assert_eq!(absence(heartbeat(1)), None);
     assert_eq!(absence(Heartbeat { slots: 98, holdings: vec![holding], ..heartbeat(1) }), None);
     assert_eq!(absence(heartbeat(0)), Some(Unavailability::Silent));
-    assert_eq!(absence(Heartbeat { slots: 0, ..heartbeat(6) }), Some(Unavailability::NoOffer));
-    assert_eq!(absence(Heartbeat { node: NodeId(9), ..heartbeat(6) }), Some(Unavailability::Silent));
-    assert_eq!(absence(Heartbeat { boot: BootId(0), ..heartbeat(6) }), Some(Unavailability::Silent));
+    assert_eq!(absence(Heartbeat { slots: 0, ..heartbeat(5) }), Some(Unavailability::NoOffer));
+    assert_eq!(absence(Heartbeat { node: NodeId(9), ..heartbeat(5) }), Some(Unavailability::Silent));
+    assert_eq!(absence(Heartbeat { boot: BootId(0), ..heartbeat(5) }), Some(Unavailability::Silent));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn placement_is_taken_back_by_a_heartbeat_after_the_time_to_acknowledge() {
         |now, heartbeat| unheld.find_overdue(at(now), at(10), &cluster.state, &[Arc::new(heartbeat)]);
     let late = [(NODE, attempt, holding.fence)];
     assert_eq!(look(1, heartbeat(0)), [], "the last heartbeat is older than the placement");
-    assert_eq!(look(100, heartbeat(0)), [], "silent since: the node may run it until its lease ends");
+    assert_eq!(look(100, heartbeat(0)), [], "silent since: the node may have started it");
     assert_eq!(look(100, heartbeat(10)), [], "the heartbeat came too early");
     assert_eq!(look(12, heartbeat(11)), late);
     // A restarted node gets the full time again: what it adopts is not known yet.

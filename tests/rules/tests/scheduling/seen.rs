@@ -16,7 +16,7 @@ facts! {
     Plan PlanDelayed PlanLate PlanDropped PlacementRefused ReservationRefused EffectLost Correction
     LeaderChange ClockJump Reload LeaseFromDeposedLeader DeposedLeaderRefused ExpiredLeaseRefused
     PlanPremature ReservationEnded PreemptionWithReservation
-    Crash Partition SelfFenced NodeLost TakenBack Rest Join Removal Drain
+    Crash Partition SelfFenced NodeLost Abandoned TakenBack Rest Join Removal Drain
     TraitsChanged ContentsChanged CacheSaved PolicyChanged RepoRemoved Cancel Pause RunReplaced RunPrioritized
     AtClusterLimit AtGroupLimit AtRepoLimit AtLabelLimit AtRateLimit AtOpenLimit AtPreemptionBudget
     OvertakenBeforeDue OvertakenAtLimit OvertakenByReservation OvertakenBesideReservation ReservationServed

@@ -339,9 +339,15 @@ impl World {
         let running: Vec<_> = self.running.iter().map(|(id, at)| (*id, *at)).collect();
         let Some((attempt, (node, fence))) = pick(&running, one.a).copied() else { return Ok(()) };
         let what = if matches!(one.kind, Kind::Start) {
-            match one.b % 4 {
+            match one.b % 5 {
                 0 => Progress::Paused { at: Timestamp(self.clock) },
                 1 => Progress::Resumed,
+                2 => Progress::Marked(domain::Mark {
+                    step: 0,
+                    step_name: String::new(),
+                    cause: domain::MarkCause::Secret,
+                    at: Timestamp(self.clock),
+                }),
                 _ => Progress::Started { at: Timestamp(self.clock) },
             }
         } else {

@@ -26,7 +26,9 @@ pub struct Leader {
 
 impl Leader {
     pub fn new(term: u64, began: u64, skew: u64) -> Self {
-        let leases = LeaseTable::new(Duration::from_millis(LEASE));
+        // These runners stop every job with their lease.
+        let lease = Duration::from_millis(LEASE);
+        let leases = LeaseTable::new(lease).with_safe_job_time(lease);
         let (unheld, planner) = Default::default();
         Self { term, began, skew, leases, unheld, planner, is_planning: false }
     }
@@ -115,8 +117,13 @@ impl World {
         let state = self.log.state.clone();
         let now = self.leader.clock(self.now);
         self.leader.leases.confirm(now);
+        self.leader.leases.set_wall_time(self.log.now());
         for (node, boot) in self.leader.leases.expire(&state, now) {
             self.within(INTERVAL, Event::Lose { term: self.leader.term, node, boot });
+        }
+        for command in self.leader.leases.abandon(&state, now) {
+            self.abandoned.extend(command.attempts.iter().map(|(attempt, _)| *attempt));
+            self.log.try_apply(command.into(), Fact::Abandoned);
         }
         let heartbeats = self.leader.leases.heartbeats();
         for (node, attempt, fence) in self.leader.unheld.find_overdue(now, ACKNOWLEDGE, &state, &heartbeats) {

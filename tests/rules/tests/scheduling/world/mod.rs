@@ -4,7 +4,7 @@ mod faults;
 mod leader;
 mod runner;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::ClusterState;
 use domain::{AttemptId, BootId, JobState, LogIndex, NewJob, NodeId, Release, RepoId};
@@ -20,8 +20,8 @@ use crate::scheduling::{HOUR, MINUTE, SECOND};
 use crate::support::put_named_repo;
 
 const LEASE: u64 = 45 * SECOND;
-/// Between heartbeats, and between the leader's comparisons.
-const INTERVAL: u64 = 8 * SECOND;
+/// Between heartbeats, and between the leader's comparisons. After a sixth of the lease, a node counts as silent.
+const INTERVAL: u64 = 7 * SECOND;
 /// Jobs arrive and faults begin until this time.
 const HEALING: u64 = 4 * MINUTE;
 const SUBMITS: u64 = 16;
@@ -74,6 +74,8 @@ pub struct World {
     /// How far all wall clocks have jumped ahead.
     jumped: u64,
     runners: BTreeMap<NodeId, Runner>,
+    /// The attempts that the leader has given up while their node still had a lease.
+    abandoned: BTreeSet<AttemptId>,
     repos: [RepoId; REPOS.len()],
     /// Jobs are copies of these, so that lines have several jobs.
     examples: Vec<NewJob>,
@@ -119,6 +121,7 @@ impl World {
             deposed: None,
             jumped: 0,
             runners: BTreeMap::new(),
+            abandoned: BTreeSet::new(),
             repos: [1, 2, 3, 4].map(RepoId),
             scale: nodes.div_ceil(6).min(250),
         };

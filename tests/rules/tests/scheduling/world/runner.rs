@@ -179,7 +179,11 @@ impl Runner {
         }
         for (earlier, record) in world.log.state.attempts_of(attempt.job) {
             let runner = world.runners.get(&record.node).unwrap_or(self);
-            assert!(!runner.runs(*earlier, world.now), "{attempt} starts while {earlier} runs");
+            let may_overlap = world.abandoned.contains(earlier);
+            assert!(
+                may_overlap || !runner.runs(*earlier, world.now),
+                "{attempt} starts while {earlier} runs"
+            );
         }
         let outcome = if world.fails(8) {
             world.draw.pick(&[Outcome::Failed, Outcome::Failed, Outcome::Lost])

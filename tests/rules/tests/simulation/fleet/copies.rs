@@ -8,7 +8,7 @@ use domain::{BootId, NodeId};
 use state_machine::{Command, LinkWorker, NodeRegistration};
 
 use super::host::Host;
-use super::{LEASE, PEERS, World};
+use super::{LEASE, World};
 
 pub enum Admission {
     Admitted,
@@ -29,8 +29,8 @@ impl World {
         let at = self.draw.within(0..=self.hosts.len() as u64 - 1) as usize;
         let host = self.hosts.values_mut().nth(at).expect("it is there");
         let Some(copy) = host.copy(BootId::new(home, 1)) else { return };
-        // The hard case: nobody can tell whether the first process still runs.
-        if self.draw.one_in(2) {
+        // The hard case: nobody can tell whether the first process still runs. The only peer is the leader.
+        if self.draw.one_in(2) && !self.log.state.is_only_peer(host.facts.node) {
             host.cut_until = self.now + self.draw.within(1..=2 * LEASE);
         }
         self.copies.push(copy);
@@ -79,7 +79,7 @@ impl World {
 
     pub(super) fn link(&mut self, facts: &NodeRegistration) -> LinkWorker {
         let claim = self.log.state.claim_of(facts.node, facts.boot).into();
-        LinkWorker { worker: facts.node, peer: NodeId(self.draw.within(1..=PEERS)), claim }
+        LinkWorker { worker: facts.node, peer: NodeId(self.draw.within(1..=self.peers)), claim }
     }
 
     pub(super) fn note_start(&mut self, host: &Host, attempt: domain::AttemptId) {

@@ -1,20 +1,21 @@
 //! Draws jobs, settings, the acts of administrators, and the faults of machines.
 
-use domain::{Concurrency, Labels, NewJob, Policy, PoolSettings, Release};
+use domain::{Labels, NewJob, Policy, PoolSettings, Release};
 use state_machine::{PutPolicy, PutPool, RaiseRelease, RemoveMember, RemovePool, SetDrain};
 
 use super::host::{Flaw, Host};
-use super::{ARCHITECTURES, LEASE, PEERS, POOLS, World};
-use crate::support::workers::{job_for, job_requiring, name, pool, worker_token};
+use super::ledger::Steps;
+use super::{ARCHITECTURES, LEASE, POOLS, World};
+use crate::support::workers::{job_requiring, name, pool, worker_token};
 use crate::support::{job, run, submit};
 
 const REUSABLE_TOKEN: u64 = 0;
 /// The pool of the workers that no provider creates.
-const OWN: &str = "own";
+pub const OWN: &str = "own";
 
 impl World {
     pub(super) fn set_up(&mut self) {
-        for _ in 0..PEERS {
+        for _ in 0..self.peers {
             self.add_host(None, &PoolSettings { labels: Labels::from_iter([OWN]), ..pool("default", 1) });
         }
         self.step();
@@ -76,22 +77,19 @@ impl World {
     }
 
     fn submit(&mut self) {
-        let id = u128::from(self.new_number());
         let label = self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]);
         let new = match self.draw.within(0..=11) {
             0 => job_requiring(label, "name == ''"),
             1 | 2 => job_requiring(label, &format!("arch != {}", self.draw.pick(&ARCHITECTURES))),
-            3..=6 => {
-                let group =
-                    Concurrency { group: format!("{id}"), cancel_in_progress: false, queue_all: false };
-                NewJob { concurrency: Some(group), ..job_for(label) }
-            }
-            _ => job_for(label),
+            _ => return self.submit_for(label),
         };
-        self.queue(id, new);
+
+        let id = u128::from(self.new_number());
+        self.queue(id, new, Steps::Check);
     }
 
-    pub(super) fn queue(&mut self, id: u128, new: NewJob) {
+    pub(super) fn queue(&mut self, id: u128, new: NewJob, steps: Steps) {
+        self.log.ledger.add_job(job(id, 0), &new, steps);
         if self.log.apply(submit(run(id, vec![new]))) {
             self.log.open_jobs.insert(job(id, 0));
         }
@@ -119,8 +117,12 @@ impl World {
         let host = self.hosts.values_mut().nth(at).expect("it is there");
         let node = host.facts.node;
         let name = host.facts.name.clone();
-        match self.draw.within(0..=if node.0 <= PEERS { 2 } else { 8 }) {
+        match self.draw.within(0..=if node.0 <= self.peers { 2 } else { 8 }) {
             0 | 1 => host.cut_until = self.now + self.draw.within(1..=3 * LEASE),
+            2 if self.draw.one_in(2) => {
+                host.restore();
+                self.log.note("restored");
+            }
             2 => {
                 host.facts.boot.0 += 1;
                 self.log.note("restarted");

@@ -1,14 +1,15 @@
 //! A model of a peer or a worker: it joins, links, keeps its lease, and runs what the state places on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{AttemptId, BootId, Fence, HeldAttempt, JobId, NodeName, Outcome, PoolSettings};
+use domain::{AttemptId, BootId, HeldAttempt, NodeName, Outcome, PoolSettings};
 use planner::Heartbeat;
-use state_machine::{AnnounceTraits, AttemptReport, Command, Join, NodeRegistration, Progress, Unplace};
+use state_machine::{AnnounceTraits, Command, Join, NodeRegistration, Unplace};
 
+use super::attempt::Attempt;
 use super::copies::Admission;
-use super::{LEASE, SAFE_JOB_TIME, World};
+use super::{LEASE, World};
 use crate::support::workers::{announcement, join, registration};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,22 +38,7 @@ pub struct Host {
     token: Option<u64>,
     /// The end of its lease.
     deadline: u64,
-    held: BTreeMap<AttemptId, Held>,
-}
-
-struct Held {
-    fence: Fence,
-    until: u64,
-    outcome: Outcome,
-    is_safe: bool,
-    has_outlived_lease: bool,
-}
-
-impl Held {
-    /// Returns when the attempt is stopped, if its node's lease ends at `deadline`.
-    fn permit_end(&self, deadline: u64) -> u64 {
-        if self.is_safe { deadline + SAFE_JOB_TIME - LEASE } else { deadline }
-    }
+    held: BTreeMap<AttemptId, Attempt>,
 }
 
 impl Host {
@@ -97,19 +83,27 @@ impl Host {
         !self.facts.boot.has_home_of(BootId(1))
     }
 
-    /// Leaves out the jobs that are safe to run twice.
-    pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
-        let runs = move |held: &Held| !held.is_safe && held.until.min(self.deadline) > now;
-        self.held.iter().filter(move |(_, held)| runs(held)).map(|(id, _)| id.job)
+    pub fn is_busy(&self) -> bool {
+        self.held.values().any(Attempt::is_running)
+    }
+
+    /// Returns whether it runs a job that holds a lock, and may do so at this time.
+    pub fn runs_job_with_lock(&self, now: u64) -> bool {
+        self.deadline > now && self.held.values().any(|held| held.is_running() && held.ends_with_lease())
+    }
+
+    /// Starts the machine again from an earlier snapshot.
+    pub fn restore(&mut self) {
+        self.facts.boot.0 += 1;
+        self.held.values_mut().for_each(Attempt::restore);
     }
 
     /// Lets a running job fill the disk. It fails, and the jobs beside it are lost. Returns false if no job runs.
     pub fn fill_disk(&mut self, now: u64, seconds: u64) -> bool {
-        let mut running = self.held.values_mut().filter(|held| held.until > now);
+        let mut running = self.held.values_mut().filter(|held| held.is_running());
         let Some(filler) = running.next() else { return false };
-        filler.until = 0;
-        filler.outcome = Outcome::Failed;
-        running.for_each(|bystander| (bystander.until, bystander.outcome) = (0, Outcome::Lost));
+        filler.crash(Outcome::Failed);
+        running.for_each(|bystander| bystander.crash(Outcome::Lost));
         self.full_until = now + seconds;
         true
     }
@@ -131,16 +125,8 @@ impl Host {
     /// Returns false if the process ends.
     pub fn step(&mut self, world: &mut World) -> bool {
         let NodeRegistration { node, boot, .. } = self.facts;
-        for held in
-            self.held.values_mut().filter(|held| self.deadline <= world.now && held.until > self.deadline)
-        {
-            held.has_outlived_lease = true;
-            let end = held.permit_end(self.deadline);
-            if end <= world.now && held.until > end {
-                held.until = 0;
-                held.outcome = Outcome::Lost;
-                world.log.note("fenced itself");
-            }
+        for held in self.held.values_mut() {
+            held.advance(world, self.deadline);
         }
         if world.now < self.cut_until || self.flaw == Some(Flaw::NeverJoins) {
             return true;
@@ -204,32 +190,28 @@ impl Host {
 
     fn work(&mut self, world: &mut World) {
         let node = self.facts.node;
-        let now = world.now;
-        let report = |attempt, fence, what| Command::Report(AttemptReport { attempt, fence, node, what });
-        for (attempt, held) in self.held.iter().filter(|(_, held)| held.until <= now) {
-            let counts = world.log.apply(report(*attempt, held.fence, Progress::finished(held.outcome, "")));
-            if counts && held.has_outlived_lease && held.outcome == Outcome::Succeeded {
-                assert!(held.is_safe, "{attempt} ran without a lease");
-                world.log.note("outlived its lease");
+        let has_lease = self.deadline > world.now;
+        let placed = world.log.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence));
+        let placed = BTreeMap::from_iter(placed);
+
+        for (&id, &fence) in placed.iter().filter(|_| has_lease) {
+            if !self.held.contains_key(&id) {
+                world.note_start(self, id);
+                self.held.insert(id, Attempt::start(world, node, id, fence));
             }
         }
-        let is_placed = |attempt: &AttemptId| {
-            world.log.state.held_jobs(node).any(|(id, job)| job.attempt_id(id) == *attempt)
-        };
-        self.held.retain(|attempt, held| held.until > now && (!held.is_safe || is_placed(attempt)));
-        let placed = world.log.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence));
-        for (attempt, fence) in
-            Vec::from_iter(placed.filter(|(id, _)| self.deadline > now && !self.held.contains_key(id)))
-        {
-            world.note_start(self, attempt);
-            let until = now + world.draw.pick(&[1, 3, 10, 40]);
-            let is_safe = world.log.state.is_safe_to_run_twice(attempt.job);
-            self.held.insert(
-                attempt,
-                Held { fence, until, outcome: Outcome::Succeeded, is_safe, has_outlived_lease: false },
-            );
-            assert!(world.log.apply(report(attempt, fence, Progress::Started { at: world.log.clock })));
+
+        for (id, held) in &mut self.held {
+            // It asks even if it was replaced, as a node does whose state is stale.
+            if has_lease {
+                held.ask_for_mark(world);
+            }
+            if !placed.contains_key(id) {
+                held.give_up(world);
+            }
+            held.report_end(world);
         }
+        self.held.retain(|_, held| !held.has_ended());
     }
 
     fn renew(&mut self, world: &mut World) {
@@ -250,15 +232,6 @@ impl Host {
             slots,
         }) {
             self.deadline = world.now + granted.as_secs();
-        }
-    }
-}
-
-impl World {
-    pub(super) fn check_jobs_run_once(&self) {
-        let mut running = BTreeSet::new();
-        for job in self.hosts.values().chain(&self.copies).flat_map(|host| host.running(self.now)) {
-            assert!(running.insert(job), "{job} runs twice at once");
         }
     }
 }

@@ -95,6 +95,7 @@ impl World {
             self.propose(SetTime { to: self.log.clock })?;
         }
         let now = self.wall_clock();
+        self.leader.leases.set_wall_time(now);
         self.leader.created_at.values_mut().for_each(|at| *at = now.min(*at));
         for effect in std::mem::take(&mut self.log.effects) {
             self.leader.leases.observe_effect(&self.log.state, &effect, clock);
@@ -104,6 +105,9 @@ impl World {
             if !self.log.state.is_registered(node, boot) {
                 self.leader.leases.forget(node, boot);
             }
+        }
+        for command in self.leader.leases.abandon(&self.log.state, clock) {
+            self.propose(command)?;
         }
         for end in self.leader.leases.stranded_reservations(&self.log.state, clock) {
             self.propose(end)?;

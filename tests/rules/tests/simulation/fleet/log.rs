@@ -8,6 +8,7 @@ use domain::{JobId, LogIndex, NodeId, Reply, Timestamp};
 use state_machine::{Apply, Command, Effect, Entry};
 
 use super::POOLS;
+use super::ledger::Ledger;
 
 /// What must happen in some history. A simulation in which something never happens proves nothing about it.
 pub const FACTS: &[&str] = &[
@@ -68,6 +69,9 @@ pub const FACTS: &[&str] = &[
     "job refused by a pool",
     "vanished",
     "restarted",
+    "restored",
+    "AbandonAttempts",
+    "mark refused",
     "relinked",
     "copy refused",
     "copy waited",
@@ -94,6 +98,9 @@ pub struct Log {
     /// Those that the leader has not taken yet.
     pub effects: Vec<Effect>,
     pub open_jobs: BTreeSet<JobId>,
+    pub ledger: Ledger,
+    /// Leaves it to the ledger to notice a planted bug.
+    pub skips_invariants: bool,
     pub seen: BTreeMap<String, u64>,
     /// Applies the same entries, and never reloads.
     follower: ClusterState,
@@ -121,7 +128,9 @@ impl Log {
         self.note("entry");
         self.follower.apply(self.index, &entry);
         let (reply, effects) = self.state.apply(self.index, &entry);
-        assert_eq!(check_state(&self.state).and(check_step(&before, &self.state)), Ok(()), "{entry:?}");
+        if !self.skips_invariants {
+            assert_eq!(check_state(&self.state).and(check_step(&before, &self.state)), Ok(()), "{entry:?}");
+        }
         if matches!(reply, Reply::Refused(_)) {
             before.now = self.state.now;
             before.audit = self.state.audit.clone();
@@ -173,7 +182,10 @@ impl Log {
 
     fn check_effect(&mut self, effect: &Effect) {
         match *effect {
-            Effect::JobFinished { job, .. } => assert!(self.open_jobs.remove(&job), "{job} ended twice"),
+            Effect::JobFinished { job, outcome } => {
+                assert!(self.open_jobs.remove(&job), "{job} ended twice");
+                self.ledger.end_job(&self.state, job, outcome);
+            }
             Effect::StartAttempt { node, attempt, .. } => {
                 if self.state.machine_of(node).is_some_and(|machine| machine.settings.is_single_job) {
                     assert!(self.used_up.insert(node), "{node} is for one job, and got a second");
@@ -197,6 +209,7 @@ impl Log {
 
     pub fn check_end(&self) {
         assert!(self.open_jobs.is_empty(), "never ended: {:?}", self.open_jobs);
+        assert_eq!(self.ledger.violations(), []);
         assert_eq!(self.follower.hash(), self.state.hash(), "the same log gave another state");
     }
 }

@@ -1,10 +1,13 @@
 //! Histories of workers and elastic pools, in steps of one second (docs/internals/simulation.md).
 
+mod attempt;
 mod copies;
+mod effects;
 mod faults;
 mod health;
 mod host;
 mod leader;
+mod ledger;
 mod log;
 mod provider;
 mod time;
@@ -30,7 +33,6 @@ const FAULTS_END: u64 = 400;
 const LEASE: u64 = 15;
 const SAFE_JOB_TIME: u64 = 50;
 const POOLS: [&str; 2] = ["a", "b"];
-const PEERS: u64 = 3;
 /// What a provider's machines can be. No pool's settings name it.
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
@@ -50,6 +52,8 @@ struct World {
     draw: Draw,
     log: Log,
     leader: Leader,
+    /// The peers have the numbers from 1 to this one.
+    peers: u64,
     provider: Provider,
     /// The machines that are running, with or without a provider.
     hosts: BTreeMap<NodeName, Host>,
@@ -65,20 +69,23 @@ struct World {
     faults_end: u64,
     clock_error: ClockError,
     stalls: Stalls,
+    /// A planted bug: hosts do not shorten an attempt's permit at its mark.
+    keeps_long_permits: bool,
 }
 
 impl World {
-    /// Returns a world with its peers and pools, after `seconds` of jobs and faults.
-    fn disturbed(seed: u64, seconds: u64) -> Self {
+    /// Returns a world without nodes, which will have faults for `seconds`.
+    fn new(seed: u64, seconds: u64) -> Self {
         let (log, provider, hosts, copies, answering, started, events) = Default::default();
         let draw = Draw::new(seed);
         let leader = Leader::new(0, 0, 0);
         let calm = 1 + seed % 3;
-        let mut world = Self {
+        Self {
             now: 0,
             draw,
             log,
             leader,
+            peers: 3,
             provider,
             hosts,
             copies,
@@ -90,7 +97,13 @@ impl World {
             faults_end: seconds,
             clock_error: ClockError::default(),
             stalls: Stalls::new(),
-        };
+            keeps_long_permits: false,
+        }
+    }
+
+    /// Returns a world with its peers and pools, after `seconds` of jobs and faults.
+    fn disturbed(seed: u64, seconds: u64) -> Self {
+        let mut world = Self::new(seed, seconds);
         world.set_up();
         while world.now < world.faults_end {
             world.disturb();
@@ -129,7 +142,6 @@ impl World {
             }
         }
         self.step_hosts();
-        self.check_jobs_run_once();
         _ = self.lead();
         self.check_health();
     }

@@ -117,7 +117,7 @@ impl World {
     }
 
     pub(super) fn delete_now(&mut self, name: &NodeName) {
-        let runs_jobs = self.hosts.get(name).is_some_and(|host| host.running(self.now).next().is_some());
+        let runs_jobs = self.hosts.get(name).is_some_and(|host| host.runs_job_with_lock(self.now));
         assert!(!runs_jobs && !self.holds_jobs(name), "{name} is deleted with a job");
         assert_eq!(self.log.state.find_member(name), None, "{name} is deleted, but may get jobs");
         self.provider.deleted.insert(name.clone());

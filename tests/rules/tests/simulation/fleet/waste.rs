@@ -4,6 +4,7 @@ use domain::{Labels, PoolSettings};
 use state_machine::{CancelRun, PutPolicy, PutPool};
 
 use super::host::{FLAWS, Flaw};
+use super::ledger::Steps;
 use super::{ARCHITECTURES, POOLS, World};
 use crate::scheduling::for_seeds;
 use crate::support::workers::{job_for, job_requiring, pool};
@@ -50,7 +51,7 @@ impl World {
         self.provider.lasting_flaw = Some(flaw);
         for _ in 0..2 * MAX_MACHINES {
             let id = self.new_number().into();
-            self.queue(id, job.clone());
+            self.queue(id, job.clone(), Steps::Check);
         }
         self.provider.bought = 0;
         self.faults_end = self.now + TROUBLE_SECONDS;

@@ -11,7 +11,12 @@ fn concurrency(bits: u64) -> Option<Concurrency> {
     let group = format!("G{}", bits % 2);
     let cancel_in_progress = bits & 4 == 0;
     let queue_all = bits & 8 == 0;
-    bits.is_multiple_of(5).then_some(Concurrency { group, cancel_in_progress, queue_all })
+    bits.is_multiple_of(5).then_some(Concurrency {
+        group,
+        cancel_in_progress,
+        queue_all,
+        may_cancel: false.into(),
+    })
 }
 
 /// Adds features to a run. Some jobs become undecided, may fail, or join a concurrency group. The run may
