@@ -12,6 +12,7 @@ mod docker_toolkit;
 mod gateway;
 mod gateway_hostile;
 mod leases;
+mod marks;
 mod one_node;
 mod outbox;
 mod pausing;

@@ -76,6 +76,7 @@ mod interfaces;
 mod job_permissions;
 mod job_schedules;
 mod manual;
+mod marks;
 mod members;
 mod metrics_port;
 mod migrate;

@@ -85,6 +85,11 @@ pub mod machine_names {
     pub use crate::agent_executor::names::{format, parse};
 }
 
+pub mod marks {
+    pub use crate::inputs::mark_rules::{JobToken, read as read_rules};
+    pub use crate::steps::marking::MarkRules;
+}
+
 pub mod materials {
     pub use crate::node::materials::may_stand_for;
 }

@@ -19,6 +19,7 @@ mod image_materials;
 mod job_containers;
 mod layers;
 mod machine_names;
+mod marks;
 mod materials;
 mod memory_ledger;
 mod mirrors;
