@@ -291,6 +291,22 @@ impl Handle {
         }
     }
 
+    /// Returns whether the cluster has jobs on this node.
+    #[must_use]
+    pub fn has_jobs(&self) -> bool {
+        self.replica.state().held_jobs(self.node).next().is_some()
+    }
+
+    /// Tells the cluster that this process stops and leaves its jobs running. The leader then waits longer for the node.
+    ///
+    /// # Errors
+    /// Fails if that cannot be committed.
+    pub fn announce_restart(&self) -> impl Future<Output = Result<(), LeaveError>> + Send + use<> {
+        let replica = Arc::clone(&self.replica);
+        let drain = SetDrain { node: self.node, drain: true, until: None, boot: Some(self.boot) };
+        async move { commit_drain(&replica, drain.into()).await }
+    }
+
     /// Lets this node answer [`Request::Checkup`] and the requests about its workers. Only the first call has
     /// an effect.
     pub fn answer_other_requests(&self, handler: Handler) {

@@ -24,13 +24,14 @@ fn command_name(command: &Command) -> &'static str {
             Progress::Finished { .. } => "Report.Finished",
             Progress::Paused { .. } => "Report.Paused",
             Progress::Resumed => "Report.Resumed",
+            Progress::Marked(_) => "Report.Marked",
         },
         other => other.name(),
     }
 }
 
 /// The number of these names. A new command needs a sample in `samples`.
-const COMMANDS: usize = 173;
+const COMMANDS: usize = 175;
 
 fn reply_name(reply: &Reply) -> &'static str {
     match reply {

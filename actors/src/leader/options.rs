@@ -11,7 +11,7 @@ use crate::providers::Providers;
 pub struct Options {
     /// How long a lease lasts. Nodes stop their containers earlier, by a safety margin.
     pub lease: Duration,
-    /// How long the jobs of a silent node go on if they are safe to run twice.
+    /// How long the jobs of a silent node go on if they have no mark.
     pub safe_job_time: Duration,
     /// Time that a node has to acknowledge a new placement. If a later heartbeat does not list the attempt,
     /// the placement is revoked.

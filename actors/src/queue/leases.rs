@@ -1,4 +1,4 @@
-//! Takes work back from nodes that do not do it: declares a node lost when its lease expires, revokes
+//! Takes work back from nodes that do not do it: gives up a silent node's attempts, and then the node. Revokes
 //! placements that a node does not acknowledge, and ends reservations on nodes that take no jobs.
 //!
 //! The [`planner::LeaseTable`] makes these decisions, and this task proposes them. Each round begins with a
@@ -22,6 +22,9 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
     let mut ticker = ticker(leader.options.reconcile);
     let mut unacknowledged = UnacknowledgedPlacements::default();
     let mut last_confirmed = Instant::now();
+    // Since this time, the leader has had its quorum without a gap.
+    let mut steady_since = last_confirmed;
+    let silence_timeout = leader.leases.with_table(|table, _| table.silence_timeout());
 
     loop {
         tokio::select! {
@@ -37,6 +40,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             continue;
         }
         leader.leases.confirm(check_began);
+        leader.leases.with_table(|table, _| table.set_wall_time(clock::now()));
 
         // While this leader had no quorum, the nodes could not renew their leases. After a long gap, do not
         // declare them lost for that: `restart` counts the silence of each node afresh, as a new leader does.
@@ -47,7 +51,15 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             leader.leases.with_table(|table, _| table.restart());
         }
 
+        // After a shorter gap, it is still the leader's own fault if nodes seem silent.
+        if time_since_confirmation > leader.options.reconcile + silence_timeout / 2 {
+            steady_since = last_confirmed;
+        }
+
         mark_expired_nodes_lost(&leader, &stop).await;
+        if steady_since.elapsed() >= silence_timeout {
+            abandon_attempts(&leader, &stop).await;
+        }
         revoke_unacknowledged(&leader, &mut unacknowledged, &stop).await;
         end_stranded_reservations(&leader, &stop).await;
     }
@@ -71,6 +83,21 @@ async fn mark_expired_nodes_lost(leader: &LeaderContext, stop: &CancellationToke
             }
             // The next round tries again.
             Err(_) => {}
+        }
+    }
+}
+
+/// Lets the jobs of silent nodes start again elsewhere, as far as they may run twice.
+async fn abandon_attempts(leader: &LeaderContext, stop: &CancellationToken) {
+    let state = leader.replica.state();
+    let commands = leader.leases.with_table(|table, now| table.abandon(&state, now));
+
+    for command in commands {
+        tracing::warn!(node = %command.node, attempts = command.attempts.len(), "giving up attempts of a silent node");
+        // The next round repeats a proposal that has failed.
+        let proposal = leader.propose(Task::Leases, command.into());
+        if stop.run_until_cancelled(proposal).await.is_none() {
+            return;
         }
     }
 }

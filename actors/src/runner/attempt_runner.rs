@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
+use attempt::work::{AttemptProgress, AttemptResult, Task};
 use domain::{AttemptId, Fence};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use state_machine::AttemptReport;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span, error_span};
 
+use super::clearance::ClusterClearance;
 use super::context::RunnerContext;
 use super::execution;
 use super::messages::RunnerMessage;
@@ -74,13 +75,12 @@ impl Actor for Runner {
         match duty {
             Duty::Run { slot, adopted } => {
                 let (progress, progress_updates) = watch::channel(AttemptProgress::default());
-                let node = context.options.facts.node;
                 let task = Task {
                     attempt,
                     fence,
                     slot,
                     adopted,
-                    start: StartRequest { replica: Arc::clone(&context.replica), node, attempt, fence },
+                    start: Arc::new(ClusterClearance { context: context.clone(), attempt, fence }),
                     lease: deadline,
                     paused: state.paused.subscribe(),
                     cancel: state.cancel.clone(),

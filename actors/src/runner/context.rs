@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use attempt::work::{AttemptResult, Work};
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, Deadline};
 use common::tasks::TaskBoard;
 use domain::limits::MAX_NODE_PROPERTIES;
 use domain::{
@@ -37,6 +37,9 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 /// node, where the job waits for the slot.
 const SLOW_CLEANUP: Duration = Duration::from_secs(1);
 
+/// Stands for [`Deadline::Never`]. No job's time limit is that long.
+const FAR_FUTURE: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// State shared by all actors and tasks of this module.
 #[derive(Clone)]
 pub(super) struct RunnerContext {
@@ -45,9 +48,9 @@ pub(super) struct RunnerContext {
     pub(super) options: Arc<Options>,
     /// The attempts that have a runner. Lock them with [`Self::active_runners`].
     pub(super) active_runners: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
-    /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
+    /// The end of the node's lease. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
-    /// Like `deadline`, for the attempts of jobs that are safe to run twice. Never earlier than `deadline`.
+    /// Like `deadline`, for the attempts with [`Deadline::SafeJobTime`]. Never earlier than `deadline`.
     pub(super) safe_job_deadline: watch::Sender<Option<Instant>>,
     /// Calculates how much earlier than the leader this node treats its lease as expired.
     pub(super) margin: Margin,
@@ -75,9 +78,10 @@ pub(super) struct ActiveRunner {
     pub(super) runner: Address<RunnerMessage>,
     pub(super) paused: bool,
     pub(super) cancelled: bool,
-    /// Whether the job is safe to run twice. Its attempt then ends at `safe_job_deadline` instead of
-    /// `deadline`.
-    pub(super) is_safe: bool,
+    /// Whether a marked step may have started. The state has the mark a little earlier.
+    pub(super) is_marked: bool,
+    /// When the attempt must stop, unless the node's lease is renewed. None if it may not run.
+    pub(super) deadline: watch::Sender<Option<Instant>>,
     /// Kills the attempt immediately. This is a token and not a message, because a message could wait in the
     /// mailbox until the lease has been renewed, and the attempt would then keep running.
     pub(super) kill: CancellationToken,
@@ -123,6 +127,29 @@ pub(super) fn current_job_state(
 impl RunnerContext {
     pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, ActiveRunner>> {
         self.active_runners.lock()
+    }
+
+    pub(super) fn deadline_for(
+        &self,
+        state: &ClusterState,
+        attempt: AttemptId,
+        is_marked: bool,
+    ) -> Option<Instant> {
+        match state.deadline_of(attempt.job, is_marked) {
+            // The operator wants every job to end with the lease.
+            _ if self.options.safe_job_time.is_zero() => *self.deadline.borrow(),
+            Deadline::Lease => *self.deadline.borrow(),
+            Deadline::SafeJobTime => *self.safe_job_deadline.borrow(),
+            Deadline::Never => Some(Instant::now() + FAR_FUTURE),
+        }
+    }
+
+    /// Gives each attempt the deadline that follows from the node's lease and the state.
+    pub(super) fn refresh_deadlines(&self) {
+        let state = self.replica.state();
+        for (attempt, runner) in self.active_runners().iter() {
+            runner.deadline.send_replace(self.deadline_for(&state, *attempt, runner.is_marked));
+        }
     }
 
     /// Changes the outcome to `Lost` if this node cancelled the attempt at its drain deadline, so that the

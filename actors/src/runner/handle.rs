@@ -257,7 +257,8 @@ impl Runners {
     /// Kills all attempts and removes all slot networks, after this node has been removed from the cluster.
     /// Returns when the cleanup is complete. The attempts' results are not reported.
     pub async fn kill_all_attempts(&self) {
-        // End the lease now, so that the runner supervisor kills the attempts.
+        // Also end the lease, so that no further attempt starts.
+        self.context.active_runners().values().for_each(|runner| runner.kill.cancel());
         self.context.safe_job_deadline.send_replace(Some(Instant::now()));
         self.context.deadline.send_replace(Some(Instant::now()));
 

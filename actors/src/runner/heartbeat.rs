@@ -198,6 +198,7 @@ fn extend_lease(context: &RunnerContext, sent: Instant, lease: Duration) {
     // Set `deadline` last, because its change wakes the runner supervisor, which then reads both.
     context.safe_job_deadline.send_modify(|old| *old = Some(safe_job_deadline).max(*old));
     context.deadline.send_modify(|old| *old = Some(deadline).max(*old));
+    context.refresh_deadlines();
 }
 
 /// Sends one heartbeat to the current leader. Gives up when the leader changes.

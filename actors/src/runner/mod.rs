@@ -9,6 +9,7 @@
 //! difference is the safety *margin*. [`children`] lists the other tasks.
 
 mod attempt_runner;
+mod clearance;
 mod contents;
 mod context;
 mod execution;

@@ -27,7 +27,7 @@ pub struct Options {
     /// How long attempts may run after registration before the first heartbeat is answered. At most the lease
     /// that the leader grants (`queue::Options::lease`).
     pub first_lease: Duration,
-    /// How long the attempts of jobs that are safe to run twice may go on, counted from the start of the last
+    /// How long attempts without a mark may go on, counted from the start of the last
     /// lease.
     pub safe_job_time: Duration,
     /// Minimum safety margin: this node treats its lease as expired this much earlier than the leader does.

@@ -1,8 +1,8 @@
 //! The actor that gives each attempt on this node a slot and a [`Runner`]. Operators know it as `runners`.
 //!
 //! After each start, it first recovers: it reports stored results, adopts the attempts that still run, and
-//! cleans up the others. Only then does it take requests. It also kills the attempts when the node's lease
-//! expires, and runs expansions.
+//! cleans up the others. Only then does it take requests. It also kills the attempts that end with the node's
+//! lease, and runs expansions.
 //!
 //! A *slot* is room for one attempt. A *survivor* is an attempt that has left a container or a directory on
 //! this node. To *adopt* it is to give it a new runner, which carries on with it.
@@ -17,6 +17,7 @@ use expansion::delivery::WorkflowSources;
 use faults::Point;
 use metrics::{counter, gauge};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -345,8 +346,8 @@ impl State {
         }
 
         let paused = context.replica.state().paused_runs.contains(&attempt.job.run);
-        let is_safe = context.replica.state().is_safe_to_run_twice(attempt.job);
-        let deadline = if is_safe { &context.safe_job_deadline } else { &context.deadline };
+        let is_marked = context.replica.state().is_marked(attempt.job);
+        let deadline = watch::Sender::new(context.deadline_for(&context.replica.state(), attempt, is_marked));
         let kill = CancellationToken::new();
         let backlog = Backlog::default();
 
@@ -370,7 +371,8 @@ impl State {
             runner: Address::new(runner, backlog),
             paused,
             cancelled: false,
-            is_safe,
+            is_marked,
+            deadline,
             kill,
             ended_at: None,
         };
@@ -455,7 +457,7 @@ impl State {
         let safe_job_deadline = self.runners.context.safe_job_deadline.subscribe();
 
         self.tasks.spawn(async move {
-            // Once the lease has expired, only the deadline for safe jobs is left.
+            // Once the lease has expired, only the deadline for unmarked jobs is left.
             let next_deadline = deadline.borrow_and_update().or(*safe_job_deadline.borrow());
             let expiry = async {
                 match next_deadline {
@@ -472,8 +474,8 @@ impl State {
         });
     }
 
-    /// Kills the attempts whose deadline has passed. Unless a job is safe to run twice, its attempt must be
-    /// gone before it may run elsewhere.
+    /// Kills the attempts whose deadline has passed. A marked job must be gone before another one gets its concurrency
+    /// group or environment.
     fn kill_if_lease_expired(&self) {
         // Check the deadlines again, because the lease may have been renewed since the timer fired.
         let now = Instant::now();
@@ -486,10 +488,11 @@ impl State {
             return;
         }
 
+        context.refresh_deadlines();
         let runners = context.active_runners();
         let alive = runners.values().filter(|runner| !runner.kill.is_cancelled());
         let (going_on, ending): (Vec<_>, Vec<_>) =
-            alive.partition(|runner| runner.is_safe && !is_safe_time_over);
+            alive.partition(|runner| runner.deadline.borrow().is_some());
         for runner in &ending {
             runner.kill.cancel();
         }
@@ -499,10 +502,7 @@ impl State {
             counter!(SELF_FENCED).increment(1);
         }
         if !going_on.is_empty() {
-            tracing::warn!(
-                attempts = going_on.len(),
-                "lease expired: attempts that are safe to run twice go on"
-            );
+            tracing::warn!(attempts = going_on.len(), "lease expired: attempts that hold no lock go on");
         }
     }
 

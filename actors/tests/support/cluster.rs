@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actors::replica::Replica;
-use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
+use attempt::work::{AttemptProgress, AttemptResult, Clearance, StartRefused, Task, Work};
 use attempt::{ContainerWork, DeviceKind, LocalPeer, Options, SecretSource};
 use containers::{ContainerEngine, Device, DockerEngine, FakeEngine, ListedContainer};
 use domain::{
@@ -378,12 +378,11 @@ impl Cluster {
             fence: given.fence,
             slot: 0,
             adopted,
-            start: StartRequest {
-                replica: Arc::clone(&self.copy) as _,
+            start: Arc::new(DirectClearance {
+                copy: Arc::clone(&self.copy) as _,
+                given,
                 node: self.nodes[given.node].id,
-                attempt: given.attempt,
-                fence: given.fence,
-            },
+            }),
             lease: self.lease.subscribe(),
             paused: self.paused.subscribe(),
             cancel: cancel.clone(),
@@ -439,5 +438,36 @@ impl Cluster {
 
     pub async fn containers(&self, node: usize) -> Vec<ListedContainer> {
         self.nodes[node].executor.list().await.unwrap()
+    }
+}
+
+/// Commits starts and marks without the runner's actors.
+struct DirectClearance {
+    copy: raft_store::replica::SharedReplica,
+    given: Given,
+    node: domain::NodeId,
+}
+
+impl DirectClearance {
+    async fn commit(&self, what: state_machine::Progress) -> Result<(), StartRefused> {
+        let Given { attempt, fence, .. } = self.given;
+        let report = state_machine::AttemptReport { attempt, fence, node: self.node, what };
+        match attempt::report::report(&self.copy, report).await {
+            attempt::report::ReportOutcome::Refused(refusal) => Err(StartRefused::ByCluster(refusal)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Clearance for DirectClearance {
+    fn confirm(&self) -> futures::future::BoxFuture<'_, Result<(), StartRefused>> {
+        Box::pin(self.commit(state_machine::Progress::Started { at: clock::now() }))
+    }
+
+    fn mark(&self, mark: domain::Mark) -> futures::future::BoxFuture<'_, Result<(), StartRefused>> {
+        Box::pin(async {
+            let is_marked = self.copy.state().is_marked(self.given.attempt.job);
+            if is_marked { Ok(()) } else { self.commit(state_machine::Progress::Marked(mark)).await }
+        })
     }
 }

@@ -182,12 +182,11 @@ impl Default for Raft {
 pub struct Leases {
     /// Milliseconds without a heartbeat from a node after which the leader declares the node lost.
     pub leader_ms: u64,
-    /// Milliseconds without a renewed lease after which a node kills its own containers, 100 to 600000; at
-    /// most four fifths of `leader_ms`.
+    /// Milliseconds without a renewed lease after which a node kills its marked jobs that have an environment or a
+    /// concurrency group, 100 to 600000; at most four fifths of `leader_ms`.
     pub node_ms: u64,
-    /// Milliseconds without a renewed lease for which jobs that are safe to run twice go on, at most 86400000. Those
-    /// are jobs that have no environment or concurrency group, and do not seem to deploy or publish. 0 ends them after
-    /// `node_ms`, like all others.
+    /// Milliseconds without a renewed lease for which jobs without a mark go on, at most 86400000. 0 ends every job after
+    /// `node_ms`, so that no two attempts overlap.
     pub safe_job_ms: u64,
 }
 
@@ -258,7 +257,8 @@ pub struct Runner {
     /// Whether to record where jobs connect, and to enforce their allow-lists. A node takes no job that has a list
     /// if this is off, or if `reachable` is `["*"]`.
     pub network_guard: bool,
-    /// Milliseconds between TERM and KILL when a job is ended, 100 to 600000.
+    /// Milliseconds between TERM and KILL for the programs of a step that is cancelled or out of time, 100 to
+    /// 600000.
     pub grace_ms: u64,
     /// What happens to running jobs when the node gets SIGTERM or SIGINT: "leave" (they keep running, and the
     /// next start takes them over), "wait" (the node stops when they have ended) or "requeue" (they are ended

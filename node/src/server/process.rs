@@ -22,6 +22,7 @@ use crate::config::{Config, OnStop, Role};
 use crate::http::{Destination, MetricsPage};
 use crate::{proofs, telemetry};
 
+const ANNOUNCEMENT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long in-flight requests may take to finish when the node stops.
 pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How often to check the certificate and key files for changes.
@@ -193,12 +194,14 @@ pub trait RunningNode: Sized {
     /// future is dropped, the remaining attempts keep running and the next start adopts them.
     fn leave(&self) -> BoxFuture<'static, ()> {
         let (&Process { on_stop, .. }, actors) = self.parts();
+        if on_stop == OnStop::Leave {
+            let announcement = actors.has_jobs().then(|| actors.announce_restart());
+            return Box::pin(announce_restart(announcement));
+        }
+
         let handed_over = self.hand_over();
         let jobs_ended = actors.leave(on_stop == OnStop::Requeue);
         Box::pin(async move {
-            if on_stop == OnStop::Leave {
-                return;
-            }
             handed_over.await;
             tracing::info!("this node takes no new jobs and waits for the running ones");
             match jobs_ended.await {
@@ -208,6 +211,14 @@ pub trait RunningNode: Sized {
                 }
             }
         })
+    }
+}
+
+/// Without a leader, the node stops unannounced.
+async fn announce_restart<E>(announcement: Option<impl Future<Output = Result<(), E>>>) {
+    let Some(announcement) = announcement else { return };
+    if !matches!(tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, announcement).await, Ok(Ok(()))) {
+        tracing::warn!("cannot announce this node's restart; its jobs may soon start again on other nodes");
     }
 }
 

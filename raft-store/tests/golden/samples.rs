@@ -88,7 +88,12 @@ fn event() -> Event {
 }
 
 fn new_run() -> NewRun {
-    let concurrency = Some(Concurrency { group: "g".to_owned(), cancel_in_progress: true, queue_all: false });
+    let concurrency = Some(Concurrency {
+        group: "g".to_owned(),
+        cancel_in_progress: true,
+        queue_all: false,
+        may_cancel: false.into(),
+    });
     let job = NewJob {
         name: "Build".to_owned(),
         needs: vec![0],
@@ -275,6 +280,16 @@ fn first_commands() -> Result<Vec<Command>> {
         }),
         Command::from(state_machine::Unplace { attempt: ATTEMPT, fence: Fence(1), reason: "r".to_owned() }),
         report(Progress::Started { at: Timestamp(1) }),
+        report(Progress::Marked(domain::Mark {
+            step: 2,
+            step_name: "n".to_owned(),
+            cause: domain::MarkCause::Words,
+            at: Timestamp(1),
+        })),
+        Command::from(state_machine::AbandonAttempts {
+            node: NodeId(1),
+            attempts: vec![(ATTEMPT, Fence(1))],
+        }),
         report(Progress::Steps { steps: steps() }),
         report(Progress::Finished {
             outcome: Outcome::TimedOut,

@@ -46,6 +46,7 @@ impl Year {
                 group: "production".to_owned(),
                 cancel_in_progress: false,
                 queue_all: false,
+                may_cancel: false.into(),
             }),
             ..NewJob::named("deploy")
         };

@@ -135,8 +135,12 @@ fn new_approval_rule_also_holds_queued_jobs() {
 fn a_job_that_is_held_again_leaves_its_group_to_others() {
     let mut cluster = Cluster::new();
     put_environment(&mut cluster, false, false);
-    let concurrency =
-        Concurrency { group: "deploys".to_owned(), cancel_in_progress: false, queue_all: false };
+    let concurrency = Concurrency {
+        group: "deploys".to_owned(),
+        cancel_in_progress: false,
+        queue_all: false,
+        may_cancel: false.into(),
+    };
     let grouped = |job: NewJob| NewJob { concurrency: Some(concurrency.clone()), ..job };
     cluster.push(vec![run(1, vec![grouped(deploy())])]);
     cluster.push(vec![run(2, vec![grouped(NewJob::named("other"))])]);

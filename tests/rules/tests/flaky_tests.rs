@@ -123,7 +123,12 @@ fn flake_that_points_to_a_changed_file_is_not_retried() {
 
 #[test]
 fn only_the_same_safe_job_is_retried() {
-    let group = Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: false };
+    let group = Concurrency {
+        group: "g".to_owned(),
+        cancel_in_progress: false,
+        queue_all: false,
+        may_cancel: false.into(),
+    };
     for new in [
         NewJob { environment: Some("live".to_owned()), ..NewJob::named("test") },
         NewJob { concurrency: Some(group), ..NewJob::named("test") },
@@ -137,7 +142,12 @@ fn only_the_same_safe_job_is_retried() {
 
 #[test]
 fn retry_that_concurrency_prevents_is_reported() {
-    let group = Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: false };
+    let group = Concurrency {
+        group: "g".to_owned(),
+        cancel_in_progress: false,
+        queue_all: false,
+        may_cancel: false.into(),
+    };
     for (test, is_reported) in [(FLAKE, true), (("cart", "wrong sum"), false)] {
         let mut cluster = with_flaky_test();
         let id = add_run(&mut cluster, "b", |expansion| {

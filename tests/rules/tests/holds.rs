@@ -258,7 +258,12 @@ fn a_spread_run_takes_another_node_for_each_of_its_jobs() {
 fn wait_cycle_through_a_matrix_is_found() {
     let mut cluster = Cluster::new();
     let group = |name: &str| {
-        Some(domain::Concurrency { group: name.to_owned(), cancel_in_progress: false, queue_all: true })
+        Some(domain::Concurrency {
+            group: name.to_owned(),
+            cancel_in_progress: false,
+            queue_all: true,
+            may_cancel: false.into(),
+        })
     };
     // Another run holds group B. The second member joins the line for B before it may run.
     cluster.push(vec![run(1, vec![NewJob { concurrency: group("B"), ..NewJob::named("b") }])]);

@@ -96,7 +96,12 @@ fn an_undecided_job_becomes_what_the_decision_says_and_is_undecided_again_in_a_r
 }
 
 fn grouped(id: u128, cancel_in_progress: bool, queue_all: bool) -> NewRun {
-    let concurrency = Some(Concurrency { group: "Deploy".to_owned(), cancel_in_progress, queue_all });
+    let concurrency = Some(Concurrency {
+        group: "Deploy".to_owned(),
+        cancel_in_progress,
+        queue_all,
+        may_cancel: false.into(),
+    });
     NewRun { concurrency, ..run(id, vec![NewJob::named("a")]) }
 }
 

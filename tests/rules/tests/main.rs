@@ -1,5 +1,6 @@
 //! The crate's tests, in one binary: each further binary would compile and link the same code again.
 
+mod approvers;
 mod caches;
 mod cancel;
 mod commit_verdicts;
@@ -19,6 +20,7 @@ mod machines;
 mod members;
 mod network_lists;
 mod network_records;
+mod next_free_slot;
 mod notifications;
 mod old_runs;
 mod options;
@@ -29,6 +31,7 @@ mod pools;
 mod protections;
 mod queue;
 mod read_permissions;
+mod reclaimed_memory;
 mod ref_histories;
 mod ref_verdicts;
 mod release;

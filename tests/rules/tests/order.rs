@@ -22,8 +22,12 @@ pub fn defer(cluster: &mut Cluster, id: u128) {
 }
 
 pub fn grouped(id: u128, queue_all: bool) -> NewRun {
-    let concurrency =
-        Some(Concurrency { group: "deploy".to_owned(), cancel_in_progress: !queue_all, queue_all });
+    let concurrency = Some(Concurrency {
+        group: "deploy".to_owned(),
+        cancel_in_progress: !queue_all,
+        queue_all,
+        may_cancel: false.into(),
+    });
     NewRun { concurrency, ..run(id, vec![NewJob::named("a")]) }
 }
 
@@ -80,7 +84,12 @@ fn a_push_that_comes_late_ends_no_other_workflow_of_its_group_and_a_dispatch_has
     let of = |id: u128, path: &str, cancel_in_progress: bool| {
         let mut run = grouped(id, false);
         run.path = path.to_owned();
-        run.concurrency = Some(Concurrency { group: MAIN.to_owned(), cancel_in_progress, queue_all: false });
+        run.concurrency = Some(Concurrency {
+            group: MAIN.to_owned(),
+            cancel_in_progress,
+            queue_all: false,
+            may_cancel: false.into(),
+        });
         run
     };
     accept(&mut cluster, 1);

@@ -169,7 +169,12 @@ fn a_push_takes_the_open_jobs_of_unapproved_runs_and_of_the_run_that_it_cancels(
     cluster.done(policy(|it| it.cluster.open_jobs = Some(2)));
     let fork = domain::Event { from_fork: true, ..support::push_to_main() };
     cluster.event(fork, (1..=3).map(|id| run(id, vec![plain(0, 1)])).collect(), None);
-    let newest = domain::Concurrency { group: "g".into(), cancel_in_progress: true, queue_all: false };
+    let newest = domain::Concurrency {
+        group: "g".into(),
+        cancel_in_progress: true,
+        queue_all: false,
+        may_cancel: false.into(),
+    };
     for (id, keys) in [(4, &["a"][..]), (5, &["a"]), (6, &["a", "b", "c"])] {
         let jobs = keys.iter().map(|key| NewJob::named(key)).collect();
         cluster.push(vec![domain::NewRun { concurrency: Some(newest.clone()), ..run(id, jobs) }]);

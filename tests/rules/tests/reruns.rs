@@ -108,7 +108,12 @@ fn rerun_of_a_fork_needs_no_approval_but_its_review_and_its_turn() {
     let mut cluster = Cluster::new();
     cluster.done(put_environment("live", true, None));
     let ship = NewJob { environment: Some("live".to_owned()), ..needing("ship", &[0]) };
-    let concurrency = Some(Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: true });
+    let concurrency = Some(Concurrency {
+        group: "g".to_owned(),
+        cancel_in_progress: false,
+        queue_all: true,
+        may_cancel: false.into(),
+    });
     let new = NewRun { concurrency: concurrency.clone(), ..run(1, vec![needing("build", &[]), ship]) };
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![new], None);
     cluster.done(state_machine::ApproveRun { run: RunId(1), sender: "s".to_owned() });

@@ -23,7 +23,12 @@ pub fn restore(cluster: &mut Cluster, is_drill: bool) {
 }
 
 fn group() -> Concurrency {
-    Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: false }
+    Concurrency {
+        group: "g".to_owned(),
+        cancel_in_progress: false,
+        queue_all: false,
+        may_cancel: false.into(),
+    }
 }
 
 fn deployment(id: u128) -> Vec<NewRun> {

@@ -305,8 +305,12 @@ fn run_that_may_publish_is_neither_put_back_nor_cancelled() {
         changed(|job| job.name = "Release".to_owned()),
         changed(|job| job.contexts = r#"{"permissions":{"packages":"write"}}"#.to_owned()),
         changed(|job| {
-            job.concurrency =
-                Some(Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: true })
+            job.concurrency = Some(Concurrency {
+                group: "g".to_owned(),
+                cancel_in_progress: false,
+                queue_all: true,
+                may_cancel: false.into(),
+            })
         }),
         with_script(checks(1, 2), "npm publish"),
         with_script(checks(1, 2), "./ship ${{ secrets.KEY }}"),
@@ -370,8 +374,12 @@ fn clean_up_of_a_cancelled_schedule_takes_the_place_of_the_push_that_waits_for_i
     let cluster = &mut Cluster::new();
     let workflow = |id| {
         let mut run = checks(id, 2);
-        run.concurrency =
-            Some(Concurrency { group: "g".to_owned(), cancel_in_progress: true, queue_all: false });
+        run.concurrency = Some(Concurrency {
+            group: "g".to_owned(),
+            cancel_in_progress: true,
+            queue_all: false,
+            may_cancel: false.into(),
+        });
         run.jobs[1].needs = vec![0];
         run.jobs[1].condition = Condition::Always;
         run.jobs[1].survives_cancel = true;

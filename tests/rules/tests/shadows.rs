@@ -30,7 +30,12 @@ fn always_after(need: u16, key: &str) -> NewJob {
 }
 
 fn grouped(id: u128) -> NewRun {
-    let concurrency = Concurrency { group: "main".into(), cancel_in_progress: true, queue_all: false };
+    let concurrency = Concurrency {
+        group: "main".into(),
+        cancel_in_progress: true,
+        queue_all: false,
+        may_cancel: false.into(),
+    };
     NewRun { concurrency: Some(concurrency), ..run(id, vec![NewJob::named("a")]) }
 }
 

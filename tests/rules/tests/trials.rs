@@ -33,7 +33,12 @@ fn trial_of_the_default_branch_is_not_trusted_like_it() {
 #[test]
 fn trial_does_not_cancel_the_run_of_its_concurrency_group() {
     let grouped = |id| {
-        let concurrency = Concurrency { group: "deploy".into(), cancel_in_progress: true, queue_all: false };
+        let concurrency = Concurrency {
+            group: "deploy".into(),
+            cancel_in_progress: true,
+            queue_all: false,
+            may_cancel: false.into(),
+        };
         NewRun { concurrency: Some(concurrency), ..run(id, vec![NewJob::named("a")]) }
     };
     let mut cluster = Cluster::new();

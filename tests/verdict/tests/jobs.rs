@@ -136,7 +136,7 @@ impl World {
         self.model.place(attempt, &job.key, node, self.deploying.contains(&id.run));
         if &*job.key == "publish" {
             let needs_success = job.condition == domain::Condition::Success;
-            self.model.publish(id.run, needs_success, self.state.is_safe_to_run_twice(id));
+            self.model.publish(id.run, needs_success, !self.state.may_be_marked(id));
         }
         if !job.may_fail {
             self.model.set_result(id.run, &job.key, JobResult::Due);

@@ -88,7 +88,7 @@ pub struct Uplink {
     patience: Mutex<patience::Patience>,
     /// When the first heartbeat was sent that has not renewed the lease.
     unanswered_since: Mutex<Option<Instant>>,
-    /// How long jobs that are safe to run twice go on without a peer.
+    /// How long jobs without a mark go on without a peer.
     safe_job_time: Mutex<Duration>,
     clock: Arc<ClusterClock>,
 }

@@ -54,7 +54,7 @@ impl Uplink {
         answer.map(gateway::Answer::Lease)
     }
 
-    /// Sets how long the leader's leases last, and how long jobs that are safe to run twice go on without one.
+    /// Sets how long the leader's leases last, and how long jobs without a mark go on without one.
     pub fn set_lease_millis(&self, millis: u64, safe_job_millis: u64) {
         self.patience.lock().set_lease(Duration::from_millis(millis));
         *self.safe_job_time.lock() = Duration::from_millis(safe_job_millis);

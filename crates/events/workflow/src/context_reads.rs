@@ -15,6 +15,8 @@ pub struct ContextReads(BTreeMap<String, Properties>);
 struct Properties {
     /// The names that follow the context, such as `EVENT` and `AFTER` in `github.event.after`.
     paths: BTreeSet<Vec<String>>,
+    /// The first names of those paths whose values are not only tested, as in `secrets.KEY != ''`.
+    passed_on: BTreeSet<String>,
     /// Whether an expression takes the context as a whole or by a computed index, as `toJSON(secrets)` does.
     includes_all: bool,
     /// Whether the whole context is the argument of `toJSON`.
@@ -25,8 +27,13 @@ impl ContextReads {
     /// Covers the job's actions too, except those that are read only when the job reaches them.
     #[must_use]
     pub fn from_job(spec: &JobSpec) -> Self {
+        Self::from_texts(spec.texts())
+    }
+
+    #[must_use]
+    pub fn from_texts<'a>(texts: impl IntoIterator<Item = SpecText<'a>>) -> Self {
         let mut reads = Self::default();
-        for text in spec.texts() {
+        for text in texts {
             match text {
                 SpecText::Template(text) => reads.add_text(text),
                 SpecText::Condition(expression) => reads.add_expression(expression),
@@ -82,6 +89,13 @@ impl ContextReads {
         self.names(context, name) || self.properties(context).is_some_and(|read| read.includes_all)
     }
 
+    /// Like [`Self::may_read`], but false if expressions only test the value, so that no result can hold a part of it.
+    #[must_use]
+    pub fn may_pass_on(&self, context: &str, name: &str) -> bool {
+        self.properties(context)
+            .is_some_and(|read| read.includes_all || read.passed_on.contains(&fold_case(name)))
+    }
+
     pub(crate) fn uses(&self, context: &str) -> bool {
         self.properties(context).is_some()
     }
@@ -108,25 +122,35 @@ impl ContextReads {
                 continue;
             }
             let read = self.0.entry(fold_case(token.text)).or_default();
-            let path = property_path(rest);
+            let (path, after) = property_path(rest);
             if path.is_empty() {
                 read.includes_all = true;
                 read.is_serialized |= is_argument_of_to_json(&tokens[..index], rest);
             } else {
+                if !is_only_tested(&tokens[..index], after) {
+                    read.passed_on.insert(path[0].clone());
+                }
                 read.paths.insert(path);
             }
         }
     }
 }
 
-/// Returns the names in the leading `.NAME` and `['NAME']` parts.
-fn property_path(mut tokens: &[Token<'_>]) -> Vec<String> {
+/// Returns the names in the leading `.NAME` and `['NAME']` parts, and the tokens after them.
+fn property_path<'a, 't>(mut tokens: &'a [Token<'t>]) -> (Vec<String>, &'a [Token<'t>]) {
     let mut path = Vec::new();
     while let Some((name, end)) = property(tokens) {
         path.push(fold_case(name));
         tokens = &tokens[tokens.partition_point(|token| token.at < end)..];
     }
-    path
+    (path, tokens)
+}
+
+/// `&&` yields its left operand only if that is empty or false.
+fn is_only_tested(before: &[Token<'_>], after: &[Token<'_>]) -> bool {
+    use TokenKind::{And, Equal, Not, NotEqual};
+    matches!(before.last().map(|token| &token.kind), Some(Not | Equal | NotEqual))
+        || matches!(after.first().map(|token| &token.kind), Some(And | Equal | NotEqual))
 }
 
 fn is_argument_of_to_json(before: &[Token<'_>], after: &[Token<'_>]) -> bool {

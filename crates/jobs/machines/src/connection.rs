@@ -90,6 +90,8 @@ struct State {
     /// The latest instruction of each kind, with rising numbers.
     instructions: Vec<(u64, Instruction)>,
     permitted_until: Instant,
+    /// When the last permit that was sent over the current link ends. None before the first.
+    sent_until: Option<Instant>,
     killed_at: Option<Instant>,
     bytes_after_kill: usize,
     /// Why there will be no further link.
@@ -124,6 +126,7 @@ impl Connection {
             greeting: None,
             instructions: Vec::new(),
             permitted_until,
+            sent_until: None,
             killed_at: None,
             bytes_after_kill: 0,
             closed: None,
@@ -377,6 +380,7 @@ impl Shared {
         state.greeting = Some(Greeting { facts, status, clock_offset_ms });
         self.greeted_or_closed.notify_waiters();
         state.link = Some(link.clone());
+        state.sent_until = None;
         self.changed.notify_all();
         drop(state);
         let [for_instructions, for_spool, for_services] = std::array::from_fn(|_| Arc::clone(self));
@@ -388,9 +392,12 @@ impl Shared {
             let mut state = self.state.lock();
             let permit =
                 if state.closed.is_some() { return Ok(()) } else { (self.options.permit)().min(MAX_PERMIT) };
-            state.permitted_until = state.permitted_until.max(Instant::now() + permit);
+            let until = Instant::now() + permit;
+            state.permitted_until = state.permitted_until.max(until);
             drop(state);
             message::send(&mut writer, &(permit.as_millis() as u64))?;
+            self.state.lock().sent_until = Some(until);
+            self.changed.notify_all();
         }
     }
 
@@ -406,10 +413,21 @@ impl Shared {
             drop(state);
             link.check()?;
             for (number, instruction) in new {
+                if matches!(instruction, Instruction::Order { .. }) {
+                    drop(
+                        self.wait_until(|state| self.has_sent_current_permit(state) || link.check().is_err()),
+                    );
+                }
                 message::send(&mut channel.writer, &instruction)?;
                 last_sent = number;
             }
         }
+    }
+
+    /// A job's mark can shorten its permit. The step must not start while the agent still has a longer one.
+    fn has_sent_current_permit(&self, state: &State) -> bool {
+        let allowed = Instant::now() + (self.options.permit)().min(MAX_PERMIT) + CHECK_INTERVAL;
+        state.sent_until.is_some_and(|until| until <= allowed)
     }
 
     fn copy_spool(&self, link: &Link) -> io::Result<()> {

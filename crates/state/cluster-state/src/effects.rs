@@ -11,7 +11,7 @@ use domain::{
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::ClusterState;
+use crate::{ClusterState, JobView};
 
 /// Signs in the name of a workflow or a job.
 const NAMES: &[&str] = &["deploy", "publish"];
@@ -46,6 +46,8 @@ const COMMANDS: &[&str] = &[
     "scp ",
     "ssh ",
 ];
+/// The oldest system that a build supports, as in `MACOSX_DEPLOYMENT_TARGET`.
+const HARMLESS_WORDS: [&str; 2] = ["deployment_target", "deployment-target"];
 /// Jobs that only test use these too.
 const HARMLESS_SECRETS: &[&str] = &["secrets.github_token", "secrets.codecov_token"];
 const PUBLISHING_PERMISSIONS: &[&str] = &["contents", "packages", "pages", "deployments", "id-token"];
@@ -84,6 +86,31 @@ pub fn mark_effects(event: &Event, workflow: &str, jobs: &mut [NewJob], specs: &
             // A change under review rarely publishes, so only a clear sign counts.
             *job.effects = Effects::None;
         }
+    }
+}
+
+/// Returns whether a step's name, the address of its action or its evaluated command says that it deploys or publishes.
+#[must_use]
+pub fn has_deploying_words(step: &StepSpec, command: &str) -> bool {
+    let source = match &step.action {
+        Action::Program(program) => program.source.as_ref(),
+        Action::Composite { source, .. } => source.as_ref(),
+        _ => None,
+    };
+    let repository = source.map_or("", |source| &source.repository);
+    let has_words = |text: &str| has_command(&text.to_ascii_lowercase().replace(IMAGE_ACTION, ""));
+    may_push_image(step) || [&step.name, repository, command].into_iter().any(has_words)
+}
+
+impl JobView {
+    /// Returns whether the name of a job, its caller or its workflow says that this job deploys or publishes.
+    #[must_use]
+    pub fn has_deploying_name(&self, id: JobId) -> bool {
+        let Some(run) = self.runs().get(&id.run) else { return false };
+        // The effects say which jobs the workflow's name means.
+        let jobs = self.job_and_callers(id).filter(|job| *job.effects == Effects::Likely);
+        let mut names = jobs.flat_map(|job| [&*job.key, &*job.name, &*run.name, &*run.path]);
+        names.any(|name| effects_of_name(name) == Effects::Likely)
     }
 }
 
@@ -139,7 +166,7 @@ fn effects_of_settings(job: &NewJob) -> Effects {
 
 fn effects_of_name(name: &str) -> Effects {
     let name = name.to_lowercase();
-    if has_any(&name, NAMES) {
+    if has_any(&without_harmless_words(&name), NAMES) {
         Effects::Likely
     } else if name.contains("release") {
         // That is also a type of build.
@@ -154,14 +181,14 @@ fn effects_of_contexts(value: &Value) -> Effects {
     let of_entry = |(name, value): (&String, &Value)| {
         if PUBLISHING_PERMISSIONS.contains(&name.as_str()) {
             if value == "write" { Effects::Possible } else { effects_of_contexts(value) }
-        } else if has_any(name, COMMANDS) {
+        } else if has_command(name) {
             Effects::Likely
         } else {
             effects_of_contexts(value)
         }
     };
     match value {
-        Value::String(text) if has_any(text, COMMANDS) => Effects::Likely,
+        Value::String(text) if has_command(text) => Effects::Likely,
         Value::Array(items) => items.iter().map(effects_of_contexts).max().unwrap_or_default(),
         Value::Object(entries) => entries.iter().map(of_entry).max().unwrap_or_default(),
         Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => Effects::None,
@@ -170,7 +197,7 @@ fn effects_of_contexts(value: &Value) -> Effects {
 
 fn effects_of_text(text: &str, form: JobForm) -> Effects {
     let is_workflow_file = form == JobForm::Undecided;
-    if has_any(text, COMMANDS) || is_workflow_file && has_any(text, SETTINGS) {
+    if has_command(text) || is_workflow_file && has_any(text, SETTINGS) {
         Effects::Likely
     } else if uses_secrets(text) || is_workflow_file && may_write(text) {
         Effects::Possible
@@ -185,6 +212,14 @@ fn texts_of(job: &NewJob, specs: &[SpecBytes]) -> Vec<String> {
 
 fn has_any(text: &str, signs: &[&str]) -> bool {
     signs.iter().any(|sign| text.contains(sign))
+}
+
+fn has_command(text: &str) -> bool {
+    has_any(text, COMMANDS) && has_any(&without_harmless_words(text), COMMANDS)
+}
+
+fn without_harmless_words(text: &str) -> String {
+    HARMLESS_WORDS.iter().fold(text.to_owned(), |text, word| text.replace(word, ""))
 }
 
 fn uses_secrets(text: &str) -> bool {

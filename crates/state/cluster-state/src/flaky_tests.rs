@@ -1,7 +1,8 @@
 //! Which tests are known to be flaky, and which jobs get a retry for them (docs/adr/0087).
 
 use domain::{
-    AttemptId, Flake, Job, JobForm, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel,
+    AttemptId, Capability, Flake, Job, JobForm, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint,
+    TrustLevel,
 };
 
 use crate::ClusterState;
@@ -48,15 +49,15 @@ impl ClusterState {
     /// Returns whether a job whose present attempt has failed gets its one retry for flaky tests.
     #[must_use]
     pub fn is_due_flaky_retry(&self, id: JobId, job: &Job) -> bool {
-        self.qualifies_for_flaky_retry(id, job) && self.is_safe_to_run_twice(id)
+        self.qualifies_for_flaky_retry(id, job) && self.may_repeat_failure(id, job)
     }
 
-    /// Returns whether a failed job lacks that retry only because it is not safe to run twice.
+    /// Returns whether a failed job lacks that retry only because of its mark, or of `x-troupe.retry`.
     #[must_use]
     pub fn is_flaky_retry_unsafe(&self, id: JobId, job: &Job) -> bool {
         job.outcome() == Some(Outcome::Failed)
             && self.qualifies_for_flaky_retry(id, job)
-            && !self.is_safe_to_run_twice(id)
+            && !self.may_repeat_failure(id, job)
     }
 
     /// Returns whether jobs of a run have failed, and all of them only in tests that are known to be flaky.
@@ -70,6 +71,13 @@ impl ClusterState {
 
         failed.peek().is_some()
             && failed.all(|(id, job)| self.has_only_known_flakes(repo, job.attempt_id(id)))
+    }
+
+    fn may_repeat_failure(&self, id: JobId, job: &Job) -> bool {
+        if !self.release.has(Capability::Marks) {
+            return self.seems_safe_to_run_twice(id);
+        }
+        job.retry.lost && !self.is_marked(id)
     }
 
     fn qualifies_for_flaky_retry(&self, id: JobId, job: &Job) -> bool {

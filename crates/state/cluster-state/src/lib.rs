@@ -6,6 +6,7 @@
 #![recursion_limit = "256"]
 
 mod agreed_settings;
+mod approvers;
 mod archiving;
 mod arrival;
 mod artifacts;
@@ -57,6 +58,7 @@ mod repos;
 mod rerun_plan;
 mod retention;
 mod reviewers;
+mod rollback_record;
 mod rollbacks;
 mod run_attempts;
 mod run_group;
@@ -82,8 +84,10 @@ mod value_scopes;
 mod verdict;
 mod warm_ups;
 mod waste;
+mod worker_releases;
 mod workflow_policies;
 
+pub use approvers::*;
 pub use archiving::*;
 pub use arrival::*;
 pub use authorization::*;
@@ -91,6 +95,7 @@ pub use copies::*;
 pub use disk_pressure::*;
 pub use docker_access::docker_access;
 pub use domain::StatusResult;
+pub use effects::has_deploying_words;
 pub use environments::*;
 pub use holds::HoldReason;
 pub use job_view::*;
@@ -107,11 +112,13 @@ pub use record::*;
 pub use ref_verdicts::*;
 pub use refs::*;
 pub use repeats::*;
+pub use repetition::Deadline;
 pub use replicas::*;
 pub use repo_status::*;
 pub use repos::*;
 pub use rerun_plan::*;
 pub use retention::*;
+pub use reviewers::SelfReview;
 pub use rollbacks::RollbackPlan;
 pub use run_group::*;
 pub use run_index::*;

@@ -1,7 +1,7 @@
-//! Finds the jobs that may have run before a restore, and are not safe to run twice.
+//! Finds the jobs that may have run before a restore, and must not be repeated unasked.
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Job, JobForm, JobId, Outcome, RepoId, Timestamp};
+use domain::{Capability, Job, JobForm, JobId, Outcome, RepoId, Timestamp};
 
 use crate::ClusterState;
 
@@ -39,13 +39,25 @@ impl ClusterState {
         let was_cut_off = |needed: JobId| {
             self.jobs.get(&needed).and_then(Job::outcome).is_some_and(Outcome::is_failure)
                 && !self.reviews.contains(&needed)
-                && !self.is_safe_to_run_twice(needed)
+                && !self.is_repeatable_without_marks(needed)
         };
         let is_unsafe = || {
-            !self.is_safe_to_run_twice(id)
+            !self.is_repeatable_without_marks(id)
                 || self.needed_jobs(id).into_iter().flat_map(|id| self.with_members(id)).any(was_cut_off)
         };
         runs_steps && is_unsafe() && !is_lifted(Rule::RepeatsWait)
+    }
+
+    /// The backup lacks the marks that the old cluster has committed since.
+    fn is_repeatable_without_marks(&self, id: JobId) -> bool {
+        if !self.release.has(Capability::Marks) {
+            return self.seems_safe_to_run_twice(id);
+        }
+        let Some(job) = self.jobs.get(&id) else { return false };
+        let may_have_acted = self.may_be_marked(id) || self.is_marked(id);
+        job.retry.lost
+            && self.cause_in_settings(id).is_none()
+            && (job.retry.asks_after_loss() || !may_have_acted)
     }
 
     fn with_members(&self, group: JobId) -> impl Iterator<Item = JobId> {

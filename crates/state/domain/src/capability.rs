@@ -175,6 +175,14 @@ capabilities! {
     SEVENTH {
         /// Every repository has today's behaviour, and no old rule applies.
         OneBehaviour,
+        /// An attempt's mark decides whether its job is repeated, and the leader can give up single attempts.
+        Marks,
+        /// A job that has lost borrowed memory reserves it for its next attempt.
+        ReclaimedMemory,
+        /// A rollback repeats the checkouts, inputs and matrix values of its deployment.
+        RecordedDeployments,
+        /// A run records that its cancel was forced.
+        ForcedCancels,
     }
 }
 

@@ -9,10 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AcceptForgeDispatch, AcceptPossibleRepeat, AcceptTrial, AddCopies, AddInfluences,
-    AddMachines, AddStatements, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings,
-    AnnounceTraits, ApproveRun, ArchiveAudit, ArchiveRuns, AssignExpansion, Authority, BindGroups,
-    CancelDelivery, CancelRun, ChangeNetworkList, ChooseMail, ClosePullRequest, CloseSession,
+    AbandonAttempts, AcceptDelivery, AcceptForgeDispatch, AcceptPossibleRepeat, AcceptTrial, AddCopies,
+    AddInfluences, AddMachines, AddStatements, AdoptSettings, AnnounceContents, AnnounceKeys,
+    AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, ArchiveRuns, AssignExpansion, Authority,
+    BindGroups, CancelDelivery, CancelRun, ChangeNetworkList, ChooseMail, ClosePullRequest, CloseSession,
     CommitStatusSent, ContinueRunNumbers, CreateIdentityKey, CreateJoinToken, CreateLocalToken,
     CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob, DeferDelivery,
     DeleteArtifact, DeleteLogs, DeleteRun, DeleteRunArtifact, DeleteSecret, DeleteVariable, DeploymentSent,
@@ -210,6 +210,9 @@ commands! {
             PutJobSchedule,
             RemoveJobSchedule,
             TickJobSchedule,
+        }
+        SEVENTH {
+            AbandonAttempts,
         }
     }
 }

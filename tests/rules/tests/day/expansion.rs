@@ -54,6 +54,7 @@ pub fn build_run(id: RunId, workflow: &Workflow, git_ref: &str) -> (NewRun, Vec<
             group: format!("{path} {owner} {git_ref}"),
             cancel_in_progress: overlap == Overlap::Cancel,
             queue_all: false,
+            may_cancel: false.into(),
         })
     };
     let mut jobs = Vec::new();

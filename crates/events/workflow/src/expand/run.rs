@@ -139,7 +139,10 @@ pub(super) fn evaluate_concurrency(
         return Err(setting.group.at.invalid(model::QUEUE_AND_CANCEL_CONFLICT));
     }
 
-    Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all }))
+    let is_computed =
+        |flag: &model::Located<model::Dynamic<bool>>| matches!(flag.value, model::Dynamic::Computed(_));
+    let may_cancel = (!queue_all && setting.cancel_in_progress.as_ref().is_some_and(is_computed)).into();
+    Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all, may_cancel }))
 }
 
 /// Returns how many bytes a job adds to its run's size.

@@ -23,7 +23,7 @@ pub struct AttemptView {
     pub fence: u64,
     /// Time when the attempt was placed.
     pub placed_at: Option<u64>,
-    /// Time when the container started.
+    /// Time when the first step started.
     pub started_at: Option<u64>,
     /// Time when the end of the attempt was applied to the cluster state.
     pub finished_at: Option<u64>,

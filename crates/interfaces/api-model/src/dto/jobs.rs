@@ -109,9 +109,12 @@ pub struct JobView {
     /// Number of the attempt that was retried because only flaky tests had failed; missing if none was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaky_attempt: Option<u16>,
-    /// Whether only flaky tests failed, but the job was not retried because it is not safe to run twice.
+    /// Whether only flaky tests failed, but the job's mark or its `x-troupe.retry` forbids a retry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub flaky_retry_unsafe: bool,
+    /// Set once the last attempt may have acted outside the cluster. The job is then not repeated unasked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<MarkView>,
     /// The parts of the time from the job's last queueing to its end, in order; only in a single finished run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub time: Vec<TimePart>,
@@ -143,20 +146,30 @@ impl OverrunView {
     }
 }
 
+/// The record that a step has begun which can act outside the cluster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct MarkView {
+    /// Index of the first such step, from 0.
+    pub step: u16,
+    /// Why it can: `secret`, `writing_token`, `identity_token`, `environment`, `concurrency`, `words` or `unreported`.
+    pub cause: String,
+    /// The same, for people.
+    pub text: String,
+}
+
+impl MarkView {
+    fn from_record(mark: &domain::Mark) -> Self {
+        Self { step: mark.step, cause: mark.cause.as_str().to_owned(), text: mark.describe() }
+    }
+}
+
 impl JobView {
     /// Returns a sentence for people if the job was retried for flaky tests, or if that was not safe.
     #[must_use]
     pub fn describe_flaky_retry(&self) -> Option<String> {
         if self.flaky_retry_unsafe {
-            let cause = if self.environment.is_some() {
-                "its environment"
-            } else {
-                "`concurrency` or `x-troupe.retry`"
-            };
-            return Some(format!(
-                "job {} was not retried for its flaky tests, because {cause} marks it as unsafe to run twice",
-                self.key
-            ));
+            let cause = self.mark.as_ref().map_or("`x-troupe.retry` forbids that", |mark| &mark.text);
+            return Some(format!("job {} was not retried for its flaky tests, because {cause}", self.key));
         }
         let attempt = self.flaky_attempt?;
         Some(format!(
@@ -217,6 +230,7 @@ impl JobView {
             used: state.attempts.get(&job.attempt_id(id)).and_then(super::ResourceUseView::of_attempt),
             flaky_attempt: state.flaky_attempt(id, job),
             flaky_retry_unsafe: state.is_flaky_retry_unsafe(id, job),
+            mark: state.mark_of(id).map(MarkView::from_record),
             tests: state
                 .attempts
                 .get(&job.attempt_id(id))

@@ -75,7 +75,7 @@ fn jobs_of_unregistered_nodes(facts: &Facts) -> Option<Finding> {
     let names =
         Vec::from_iter(nodes.iter().filter_map(|node| Some(facts.state.member_name(*node)?.as_str())));
     let advice = "see why with `troupe health --tasks`; the leader may wait for such a node for leases.safe_job_ms, \
-                  unless you cancel one of its jobs";
+                  unless you cancel its jobs";
     Some(finding("job", jobs, "on a node that cannot register", advice)?.with_nodes(&names))
 }
 

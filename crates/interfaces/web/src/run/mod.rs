@@ -21,7 +21,7 @@ use api::Problem;
 use api::dto::{JobView, RebuildResult, RunView};
 use api::query::RunQueries;
 use common::text::count;
-use domain::{EventKind, Job, JobId, LogRemoval, Right, Run, RunId, RunKey, Subject};
+use domain::{EventKind, Job, JobId, LogRemoval, Run, RunId, RunKey};
 use maud::{Markup, html};
 
 use crate::actions;
@@ -144,9 +144,8 @@ impl<'a> RunPage<'a> {
     fn review_notice(&self, id: JobId, job: &Job) -> Markup {
         let queries = self.queries;
         let name = job.environment.as_deref().unwrap_or_default();
-        let repo = self.run.repo.filter(|repo| queries.has_right(Right::Read, Subject::Repo(*repo)));
-        let environment = repo.and_then(|repo| queries.environment(repo, name));
-        let reviewers = environment.map(|one| queries.environment_view(one).reviewers).unwrap_or_default();
+        let view_in = |repo| Some(queries.environment_view(repo, queries.environment(repo, name)?));
+        let reviewers = self.run.repo.and_then(view_in).map(|view| view.reviewers).unwrap_or_default();
         let [may_approve, may_reject] =
             [true, false].map(|approve| queries.check_reviewer(id, approve).is_ok());
         html! {
@@ -158,7 +157,8 @@ impl<'a> RunPage<'a> {
                     @if queries.is_risky_repeat(id) { " It may have run before the restore, and a newer commit may be deployed." }
                     @if !self.view.inputs.is_empty() { " Check its " a href="#inputs" { "inputs" } " first." }
                     @if !reviewers.is_empty() { " Reviewers: " (reviewers.join(", ")) "." }
-                    @if may_reject && !may_approve { " You started this run, so somebody else must approve it." }
+                    @if let Some(why) = queries.missing_approver(id, false) { " " (crate::html::text::capitalized(&why)) "." }
+                    @else if may_reject && !may_approve { " You started this run, so somebody else must approve it." }
                 }
                 span.actions {
                     @if may_approve { a.button.primary href={ "/jobs/" (id) "/approve" } { "Approve or reject" } }

@@ -9,7 +9,7 @@ use containers::Lease;
 use domain::AttemptId;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use traced::spawn_blocking;
+use traced::{blocking, spawn_blocking};
 use tracing::Instrument;
 
 use crate::machine::{InitMessage, Machine, RunPermit};
@@ -77,14 +77,17 @@ impl PermitWriter {
     /// Sets the total paused time and writes it to the permit. Logs a warning if that fails.
     pub(crate) async fn set_paused_total(&self, total: Duration) {
         *self.permit.paused.lock() = total;
-        let permit = Arc::clone(&self.permit);
-        let written = spawn_blocking(move || permit.write()).await;
-        if !matches!(written, Ok(Ok(()))) {
+        if let Err(error) = self.write_now().await {
             tracing::warn!(
-                ?written,
+                %error,
                 "cannot tell an attempt's init how long it was paused; paused time will count towards its limits"
             );
         }
+    }
+
+    pub(crate) async fn write_now(&self) -> std::io::Result<()> {
+        let permit = Arc::clone(&self.permit);
+        blocking(move || permit.write()).await
     }
 
     pub(crate) fn current(&self) -> RunPermit {

@@ -24,6 +24,7 @@ use super::containers::{JobContainers, docker_host_variable, remove_socket_volum
 use super::error::InputsError;
 use super::forge_tokens::ForgeTokens;
 use super::head_checkout::{find_head_ref, without_head_ref};
+use super::mark_rules::{self, JobToken};
 use super::network::JobNetwork;
 use super::notices::{excluded_notice, influence_notice, shadow_notice, warm_up_notice};
 use super::tokens::Tokens;
@@ -37,6 +38,7 @@ use crate::node::reads::job_reads;
 use crate::node::secrets::{STEP_DEBUG, mask_secrets};
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
+use crate::steps::marking::MarkRules;
 
 /// Prefix for the names of secrets that were passed to a called workflow.
 const PASSED_PREFIX: &str = "given:";
@@ -69,6 +71,7 @@ pub(crate) struct JobInputs {
     pub(crate) restriction_notices: Vec<String>,
     /// The names of the secrets that the job gets and appears to use, for the audit log.
     pub(crate) used_secrets: Vec<String>,
+    pub(crate) mark_rules: MarkRules,
     pub(crate) event: Arc<Event>,
     pub(crate) repo: Option<(RepoId, Repo)>,
     /// Whether the job gets the cache and artifact services.
@@ -154,12 +157,13 @@ impl JobInputs {
             JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
         size.reserved_cpu_millis = state.cpu_weight_millis(own_attempt.job.run, job);
         let may_borrow = run.event.may_use(Resource::IdleMemory);
-        if job.sizing.has_fair_memory && may_borrow && !is_remote {
+        if job.sizing.borrows_memory() && may_borrow && !is_remote {
             size = size.with_idle_memory(capacity);
         }
         let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
         let mut job_secrets = tokens.secrets;
         let has_forge_token = tokens.forge.is_some();
+        let has_stored_token = job_secrets.all().contains_key(contexts::TOKEN);
         if let Some(token) = tokens.forge {
             // A stored secret of this name takes precedence.
             job_secrets
@@ -213,7 +217,13 @@ impl JobInputs {
         };
         let has_secrets = !secrets.is_empty() || !job_secrets.excluded.is_empty();
         let reads = if has_secrets { job_reads(&state, attempt.job) } else { Default::default() };
+        let token = match secrets.get(contexts::TOKEN).cloned() {
+            None => JobToken::None,
+            Some(token) if has_stored_token => JobToken::Stored(token),
+            Some(token) => JobToken::Issued(token),
+        };
         let mut inputs = Self {
+            mark_rules: mark_rules::read(&state, own_attempt.job, &spec, &contexts, token),
             env: environment::job_environment(&spec, facts),
             image: String::new(),
             containers: JobContainers::default(),
@@ -252,6 +262,7 @@ impl JobInputs {
         let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
         let mut container = sequencer.evaluate_container()?;
         let mut services = sequencer.evaluate_services()?;
+        inputs.mark_rules.add_containers(&container, &services);
         let of_services = services.iter_mut().map(|service| &mut service.container);
         of_services.chain([&mut container]).for_each(containers::options::add_volumes_and_ports);
         let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
@@ -369,6 +380,7 @@ impl JobInputs {
         self.restriction_notices.push(match allowed.and_then(|()| subject()) {
             Ok(subject) => {
                 self.env.extend(access.identity_variables());
+                self.mark_rules.has_identity = true;
                 format!("the subject of this job's identity tokens is {subject}")
             }
             Err(why) => format!("no identity token: {why}"),

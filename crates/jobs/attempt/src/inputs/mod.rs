@@ -10,6 +10,7 @@ pub(crate) mod guard_settings;
 mod head_checkout;
 pub(crate) mod job;
 pub(crate) mod listing;
+pub(crate) mod mark_rules;
 pub(crate) mod network;
 pub(crate) mod notices;
 pub(crate) mod plan;

@@ -16,6 +16,7 @@ use traced::blocking;
 use tracing::Instrument;
 use workflow::steps::{Image, StepOrder, StepWork};
 
+use super::gate::StepGate;
 use super::keeping::Keeper;
 use super::lookups::{self, LookupTask};
 use super::node_steps::{NodeStepResult, NodeSteps};
@@ -34,8 +35,9 @@ use crate::job_files::JobFiles;
 use crate::machine::container_features::{ContainerStep, ContainerStepError};
 use crate::machine::step::{OutputChunk, OutputSender, StepContext};
 use crate::machine::{InitMessage, Machine, MachineState};
+use crate::remedy::REFUSED_SIGNALS_REMEDY;
 use crate::steps::driver::StepDriver;
-use crate::steps::outcome::{Conclusion, StopCause, conclude};
+use crate::steps::outcome::{Conclusion, REFUSED_SIGNALS, StopCause, conclude, unstoppable_step};
 use crate::steps::replay::{NodeStepOutput, ReplayEntry};
 use crate::steps::results::BuiltinOutput;
 
@@ -54,10 +56,14 @@ struct FollowState {
     empty_wakeups: u8,
     /// Output of a step that the node itself runs.
     output: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
+    /// The step that this output belongs to. Its order may have ended, if its container is being stopped.
+    output_step: u16,
     /// Why this node is stopping the machine, if it is.
     cause: Option<StopCause>,
     /// If the init has not exited by this time, the executor stops the machine.
     exit_deadline: Instant,
+    /// Whether `exit_deadline` includes the time for the steps that clean up.
+    has_time_to_clean_up: bool,
     /// The delay before the next read of the spool. None while there is more data.
     poll_delay: Option<Duration>,
     node_steps: NodeSteps,
@@ -67,6 +73,7 @@ struct FollowState {
     pausing: PauseTracker,
     keeper: Keeper,
     renewal: TokenRenewal,
+    gate: StepGate,
 }
 
 impl FollowState {
@@ -98,8 +105,10 @@ pub(super) async fn follow_machine(
         was_woken: false,
         empty_wakeups: 0,
         output: mpsc::channel(64),
+        output_step: 0,
         cause: None,
         exit_deadline: exit_deadline(running),
+        has_time_to_clean_up: false,
         poll_delay: None,
         node_steps: NodeSteps::default(),
         lookups: LookupTask::default(),
@@ -107,6 +116,7 @@ pub(super) async fn follow_machine(
         pausing: PauseTracker::new(is_paused, running.pause_record),
         keeper: Keeper::default(),
         renewal: TokenRenewal::begin(running),
+        gate: StepGate::default(),
     };
     let MachineEvents { mut ended, mut processes_ended, mut wakeups, mut notices, tasks } =
         machine.serve(running);
@@ -143,8 +153,12 @@ pub(super) async fn follow_machine(
             }
             () = running.task.cancel.cancelled(), if state.cause.is_none() => {
                 state.cause = Some(StopCause::Cancelled);
-                state.abort_node_work();
+                // The init does not interrupt the steps that clean up, as after a restart or the job's time limit.
+                if !running.log.driver().is_some_and(StepDriver::is_stopping) {
+                    state.abort_node_work();
+                }
                 state.exit_deadline = request_cancel(running);
+                state.has_time_to_clean_up = false;
             }
             why = running.disk.stopped(), if !killed && !has_filled_disk => {
                 state.cause = Some(StopCause::FilledDisk(why));
@@ -159,6 +173,14 @@ pub(super) async fn follow_machine(
                     log_step_output(running, &mut state, stream, bytes).await;
                 }
                 finish_node_step(running, &mut state, order, done).await;
+            }
+            Some(answer) = state.gate.next_answer() => {
+                faults::at(Point::Accepted).await;
+                let opened = match answer {
+                    Ok(recorded) => state.gate.open(running, recorded).await,
+                    Err(cause) => Err(cause),
+                };
+                opened.unwrap_or_else(|cause| state.fail(cause));
             }
             Some(answer) = state.lookups.next() => {
                 if let Err(error) = running.log.record(answer).await {
@@ -209,6 +231,8 @@ pub(super) async fn follow_machine(
     };
     drop(shells);
     faults::at(Point::Exited).await;
+    // A container that is being stopped must not wait for somebody to take its output.
+    state.output.1.close();
     state.node_steps.shutdown().await;
     if !matches!(exit, Ok(_) | Err(MachineError::Gone(_))) {
         // The executor did not confirm that the machine has ended.
@@ -223,6 +247,10 @@ pub(super) async fn follow_machine(
     }
     if let Err(MachineError::Driver(why)) = &exit {
         running.log.write_message(0, &format!("the attempt is lost: {why}")).await;
+    }
+    if unstoppable_step(&exit).is_some() {
+        running.log.write_message(0, REFUSED_SIGNALS).await;
+        running.log.write_message(0, &format!("hint: {REFUSED_SIGNALS_REMEDY}")).await;
     }
     conclude(state.cause, running.steps_outcome(), &exit, running.is_cancel_requested(), running.inputs.size)
 }
@@ -241,6 +269,7 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     state.poll_delay = (!more).then(|| POLL_BACKOFF.next(state.poll_delay));
     state.empty_wakeups = if more { 0 } else { state.empty_wakeups + u8::from(state.was_woken) };
     state.was_woken = false;
+    limit_cleanup(running, state);
     if more {
         running.node.disk_guard.check_log(&running.disk).await;
         return;
@@ -251,10 +280,16 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
         state.exit_deadline = Instant::now() + limit + plan::max_shutdown_time(running.node.options.grace);
     }
     let is_kept = may_keep && state.keeper.is_keeping();
+    let is_ending = stop_abandoned_step(running, state) || state.cause == Some(StopCause::Forced);
     // Send orders only after reading the whole spool, which may show that an order was already sent before a
     // restart.
-    let is_held = is_kept || state.cause.is_none() && state.renewal.holds_steps(running).await;
-    if !is_held && let Some((number, mut order)) = running.log.take_next_order() {
+    let is_held = is_kept
+        || state.cause.is_none() && state.renewal.holds_steps(running).await
+        || state.gate.holds(running, state.cause.as_ref()).await;
+    if !is_held
+        && !is_ending
+        && let Some((number, mut order)) = running.log.take_next_order()
+    {
         running.inputs.forge_tokens.iter().for_each(|tokens| tokens.renew_order(&mut order));
         running.network.begin_order(&order);
         running.network.log_news(&mut running.log, true).await;
@@ -277,10 +312,6 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     let driver = running.log.driver();
     let wanted = driver.and_then(StepDriver::node_order).cloned();
     let answered = driver.and_then(StepDriver::node_exit_code);
-    let number = wanted.as_ref().map(|order| order.number);
-    if state.node_steps.running_step().is_some_and(|order| number != Some(order)) {
-        state.node_steps.abort();
-    }
     match (wanted, answered) {
         (Some(_), Some((number, code))) if state.node_steps.is_ready_for(number) => {
             state.node_steps.skip(number);
@@ -295,6 +326,41 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
             start_node_step(running, order, state);
         }
         _ => {}
+    }
+}
+
+/// Aborts the node's step if the init has ended its order. Returns whether the next order must wait, because that step
+/// is still at work or its last output is not in the log yet.
+fn stop_abandoned_step(running: &RunningAttempt, state: &mut FollowState) -> bool {
+    let wanted = running.log.driver().and_then(StepDriver::node_order).map(|order| order.number);
+    if state.node_steps.running_step().is_some_and(|order| wanted != Some(order)) {
+        state.node_steps.abort();
+    }
+
+    state.node_steps.is_stopping() || !state.output.1.is_empty()
+}
+
+/// Gives a job that has stopped its running steps the time to clean up, or ends it if it was cancelled by force.
+fn limit_cleanup(running: &RunningAttempt, state: &mut FollowState) {
+    let Some(driver) = running.log.driver() else { return };
+    if !matches!(state.cause, None | Some(StopCause::Cancelled)) {
+        return;
+    }
+
+    let is_forced = || running.node.replica.view().is_cancel_forced(running.task.attempt.job.run);
+    if driver.is_stopping() && driver.end.is_none() && is_forced() {
+        state.abort_node_work();
+        state.fail(StopCause::Forced);
+        running.send_to_init(InitMessage::Kill);
+        return;
+    }
+
+    // The init's report may be in the part of the spool that is still unread.
+    let is_behind = state.poll_delay.is_none() && state.exit_deadline <= Instant::now();
+    if !state.has_time_to_clean_up && (driver.is_stopping() || is_behind) {
+        let cleanup_deadline = Instant::now() + plan::max_cleanup_time(running.node.options.grace);
+        state.exit_deadline = state.exit_deadline.max(cleanup_deadline);
+        state.has_time_to_clean_up = true;
     }
 }
 
@@ -315,7 +381,7 @@ fn exit_deadline(running: &RunningAttempt) -> Instant {
     Instant::now() + plan::max_duration(&running.inputs.spec, running.node.options.grace)
 }
 
-/// Asks the init to cancel the job. Returns the deadline by which the init must exit.
+/// Asks the init to cancel the job. Returns the deadline by which the init must exit or begin to clean up.
 fn request_cancel(running: &RunningAttempt) -> Instant {
     let was_sent = running.send_to_init(InitMessage::Cancel);
     let allowed = if was_sent { plan::max_shutdown_time(running.node.options.grace) } else { Duration::ZERO };
@@ -333,6 +399,7 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
     let (StepWork::Native { env, .. } | StepWork::Docker { env, .. } | StepWork::Run { env, .. }) =
         &order.what;
     let env = env.clone();
+    state.output_step = order.step;
     let output = OutputSender(state.output.0.clone());
     state.node_steps.start(order.number, |write_guard| {
         let machine = Arc::clone(machine);
@@ -433,10 +500,7 @@ async fn log_step_output(
     stream: Stream,
     bytes: Vec<u8>,
 ) {
-    let Some(step) = running.log.driver().and_then(StepDriver::node_order).map(|order| order.step) else {
-        return;
-    };
-    if let Err(error) = running.log.write_output(step, stream, bytes).await {
+    if let Err(error) = running.log.write_output(state.output_step, stream, bytes).await {
         state.fail(StopCause::from_log_error(error));
     }
 }

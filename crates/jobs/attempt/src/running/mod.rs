@@ -3,6 +3,7 @@
 pub(crate) mod failure_excerpt;
 mod follow;
 mod full_disk;
+mod gate;
 mod job_server;
 mod keeping;
 mod lack_search;
@@ -130,7 +131,7 @@ async fn open_and_run(
 
 async fn run_to_end(mut owned: RunningAttempt, machine: &dyn MachineLifecycle) -> AttemptResult {
     let running = &mut owned;
-    // The job counts as running before its machine does. Requests for a shell wait here until then.
+    // An adopted job counts as running before this node has reached its machine. Requests for a shell wait here.
     let shells = AttemptShells::new(running.node.shells.add_attempt(running.task.attempt));
     let conclusion = match start::start_machine(running, machine).await {
         Ok(state) => {

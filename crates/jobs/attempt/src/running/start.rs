@@ -3,13 +3,12 @@
 //! The *machine* is where the job's steps run: a container, or a machine that a driver has created. To *adopt* it is
 //! to take it over while it still runs.
 //!
-//! A start has three phases: prepare the machine, wait until the job may start, and start it. Nothing of the job runs
-//! before the last phase, so the cluster can still give the job to another node until then.
+//! A start has three phases: prepare the machine, wait until the job may start, and start it. No step runs until
+//! [`super::gate`] has recorded the start, so the cluster can still give the job to another node until then.
 
 use std::time::Duration;
 
-use domain::{Outcome, StepResult};
-use faults::Point;
+use domain::{JobState, Outcome, StepResult};
 use tokio::time::Instant;
 use traced::blocking;
 
@@ -32,6 +31,11 @@ pub(super) async fn start_machine(
         // Attribute the job's connections to the step that is still running.
         running.network.begin_step(last_started_step(running));
         return Ok(state);
+    }
+
+    // A disk that was restored can show a job as merely prepared, although its steps have run.
+    if running.task.adopted && has_started(running) {
+        return Err(AttemptError::ContainerGone);
     }
 
     check_first_step(running)?;
@@ -57,20 +61,22 @@ pub(super) async fn start_machine(
     // The network guard records where the job connects, and enforces its allow-lists.
     let guard_result = running.unless_ended(running.network.wait_for_guard()).await?;
     running.network.begin(guard_result, &mut running.log).await?;
-    // Report the start, and wait until the cluster has accepted it. It refuses if the job is no longer this node's.
-    running.unless_ended(running.task.start.confirm()).await??;
-    faults::at(Point::Accepted).await;
 
     running.start_requested = true;
     prepared.start(running, paused_for).await?;
     Ok(MachineState::Running)
 }
 
+fn has_started(running: &RunningAttempt) -> bool {
+    let state = running.node.replica.view();
+    state.jobs().get(&running.task.attempt.job).is_some_and(|job| job.state == JobState::Running)
+}
+
 /// Returns the index of the last step that has started, or 0 if none has.
 fn last_started_step(running: &RunningAttempt) -> u16 {
     let Some(step_driver) = running.log.driver() else { return 0 };
-    let has_started = |step: &StepResult| step.started_at.0 > 0;
-    step_driver.progress.steps.iter().rposition(has_started).unwrap_or(0) as u16
+    let has_begun = |step: &StepResult| step.started_at.0 > 0;
+    step_driver.progress.steps.iter().rposition(has_begun).unwrap_or(0) as u16
 }
 
 /// Fails if the first step cannot be evaluated. Such a job needs no machine.

@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 
+use common::duration;
 use domain::{Annotation, Artifact, Outcome, ShellProgram, StepResult, Timestamp};
 use job_protocol::wire::{self, FrameKind};
 use storage::logs::Event;
@@ -230,9 +231,10 @@ impl StepDriver {
             }
             FrameKind::Stopping { outcome } => {
                 let (outcome, why) = match outcome {
-                    wire::Outcome::TimedOut => {
-                        (Outcome::TimedOut, format!("the job's limit of {} ms passed", self.limit_ms))
-                    }
+                    wire::Outcome::TimedOut => (
+                        Outcome::TimedOut,
+                        format!("the job's limit of {} passed", duration::format(self.limit_ms)),
+                    ),
                     _ => (Outcome::Cancelled, "cancelled".to_owned()),
                 };
                 self.sequencer.stop(outcome, &why);
@@ -440,6 +442,18 @@ impl StepDriver {
         if let Some(result) = self.progress.steps.get_mut(usize::from(step)) {
             result.name.clear();
         }
+    }
+
+    /// Returns the next order, if it has not been sent and the init may run it. After a cancel, the init skips an order
+    /// that was made before.
+    pub(crate) fn unsent_order(&self) -> Option<&StepOrder> {
+        let is_unsent = |order: &&StepOrder| !self.started && self.last_sent_order < order.number;
+        self.order.as_ref().filter(is_unsent).filter(|order| order.stopping || !self.stopping)
+    }
+
+    /// Returns whether a snapshot stands in for an order, so that nothing runs.
+    pub(crate) fn is_replaced(&self, order: &StepOrder) -> bool {
+        self.replacement(order).is_some()
     }
 
     /// Returns the next order for the init with its number, and marks the order as sent.

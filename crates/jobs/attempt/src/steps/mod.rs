@@ -3,6 +3,7 @@
 pub(crate) mod driver;
 pub(crate) mod log_pump;
 pub(crate) mod lookup;
+pub(crate) mod marking;
 pub(crate) mod outcome;
 pub(crate) mod replay;
 pub(crate) mod results;

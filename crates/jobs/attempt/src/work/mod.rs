@@ -1,7 +1,9 @@
 //! The interface through which a runner executes an attempt. Nodes implement it with containers, and tests
 //! with a fake.
 
-mod start;
+mod clearance;
+
+use std::sync::Arc;
 
 use common::error::Cause;
 use domain::{
@@ -15,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::shells::{InputResult, ShellEvent, ShellInput};
-pub use start::{StartRefused, StartRequest};
+pub use clearance::{Clearance, StartRefused};
 
 /// One attempt to run.
 pub struct Task {
@@ -25,8 +27,8 @@ pub struct Task {
     pub slot: u16,
     /// Whether the attempt started before this node restarted.
     pub adopted: bool,
-    /// The start request, which the cluster must confirm before the attempt runs.
-    pub start: StartRequest,
+    /// Lets the attempt's steps start.
+    pub start: Arc<dyn Clearance>,
     /// The attempt must stop at this time. Updated when the lease is renewed. None if it may not run.
     pub lease: watch::Receiver<Option<Instant>>,
     /// Whether the attempt must be paused, because its run is.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::Flake;
+use domain::{AttemptId, Flake};
 
 use super::{Check, violation};
 use crate::ClusterState;
@@ -20,11 +20,12 @@ pub(super) fn flakes_are_bounded(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// K-2: a job that was retried for flaky tests is safe to run twice.
+/// K-2: no attempt with a mark was retried for flaky tests.
 pub(super) fn retried_jobs_are_repeatable(state: &ClusterState) -> Check {
     for (id, job) in state.jobs.iter() {
-        if state.flaky_attempt(*id, job).is_some() && !state.is_safe_to_run_twice(*id) {
-            return violation("K-2", format!("job {id} was retried, but is not safe to run twice"));
+        let retried = state.flaky_attempt(*id, job).map(|number| AttemptId { job: *id, number });
+        if retried.and_then(|id| state.attempts.get(&id)).is_some_and(|attempt| attempt.mark.is_some()) {
+            return violation("K-2", format!("job {id} was retried after its mark"));
         }
     }
     Ok(())

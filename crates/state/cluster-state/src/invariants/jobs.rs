@@ -200,7 +200,7 @@ pub(super) fn waiting_jobs_are_held(state: &ClusterState) -> Check {
     }
 }
 
-/// H-2: a job that may have run before a restore, and is not safe to run twice, is queued only with an approval.
+/// H-2: a job that may have run before a restore, and could get a mark, is queued only with an approval.
 pub(super) fn risky_repeats_have_an_approval(state: &ClusterState) -> Check {
     let is_approved = |id: JobId| state.approval_of(id).is_some();
     match state
@@ -302,15 +302,20 @@ pub(super) fn fences_only_grow(before: &ClusterState, after: &ClusterState) -> C
     })
 }
 
-/// J-4: a deployment that has started is not tried again after a loss, unless its retry setting asks for that.
+/// J-4: an open attempt keeps its mark. A job with one is not tried again after a loss, unless its retry setting asks for
+/// that.
 pub(super) fn lost_deployments_end(before: &ClusterState, after: &ClusterState) -> Check {
     for ((_, id), ()) in before.held.iter() {
-        let Some(job) = before.jobs.get(id).filter(|job| before.ends_if_lost(*id, job)) else { continue };
-        let ended = after.attempts.get(&job.attempt_id(*id)).and_then(|attempt| attempt.outcome);
-        if ended == Some(domain::Outcome::Lost)
+        let Some((job, mark)) = before.jobs.get(id).zip(before.mark_of(*id)) else { continue };
+        let Some(attempt) = after.attempts.get(&job.attempt_id(*id)) else { continue };
+        if attempt.mark.as_deref() != Some(mark) {
+            return violation("J-4", format!("the mark of job {id} has changed"));
+        }
+        if attempt.outcome == Some(domain::Outcome::Lost)
+            && !job.retry.asks_after_loss()
             && after.jobs.get(id).is_some_and(|job| job.outcome().is_none())
         {
-            return violation("J-4", format!("the deployment {id} was lost, and is open again"));
+            return violation("J-4", format!("job {id} was lost after its mark, and is open again"));
         }
     }
     Ok(())

@@ -4,6 +4,7 @@
 
 mod migration;
 mod options;
+mod repetition;
 mod workers;
 
 pub use migration::{DefaultsChange, NO_BRANCH, find_preset, kept_options, replaced_options};

@@ -13,7 +13,7 @@ pub struct Attempt {
     pub node: NodeId,
     pub fence: Fence,
     pub placed_at: Timestamp,
-    /// When the container started, by the node's clock. 0 until then.
+    /// When the first step started, by the node's clock. 0 until then.
     pub started_at: Timestamp,
     /// When the end of the attempt was applied. 0 before that.
     pub finished_at: Timestamp,
@@ -30,6 +30,8 @@ pub struct Attempt {
     pub annotations: Arc<[Annotation]>,
     /// None until the node has reported the end.
     pub details: SinceFormat<3, Option<Arc<AttemptDetails>>>,
+    /// None while no step can have acted outside the cluster.
+    pub mark: SinceFormat<7, Option<Arc<crate::Mark>>>,
 }
 
 /// A notice, warning or error that a job reports for a place in the sources.

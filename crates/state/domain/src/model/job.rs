@@ -24,7 +24,7 @@ pub enum JobState {
     Queued,
     /// Paused, or waiting for an approval, a retry, its matrix or its concurrency group.
     Held,
-    /// Given to a node that has not reported a start yet.
+    /// Given to a node, on which no step has started yet.
     Placed,
     Running,
     Finished(Outcome),
@@ -106,7 +106,7 @@ split_record! {
     own queued_at: Timestamp,
     /// When the job was last placed. 0 if never.
     own placed_at: Timestamp,
-    /// When the job's container last started. 0 if never.
+    /// When the job's first step last started. 0 if never.
     own started_at: Timestamp,
     /// 0 until the job is finished.
     own finished_at: Timestamp,

@@ -193,8 +193,8 @@ pub struct NewJob {
     pub has_empty_environment: SinceFormat<6, bool>,
 }
 
-/// Whether a job changes something outside the cluster, as a deployment or a publication does. The queue, retries,
-/// warm-ups and shortcuts all read this.
+/// Whether a job changes something outside the cluster, as a deployment or a publication does. This is a forecast
+/// for the queue, restores, warm-ups and shortcuts. [`crate::Mark`] records what an attempt has really begun.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Effects {
     /// Nothing in the job's definition suggests any.
@@ -233,6 +233,9 @@ pub struct Concurrency {
     /// If true, any number of runs or jobs can wait for the group. Otherwise each new arrival cancels those
     /// already waiting.
     pub queue_all: bool,
+    /// Whether an expression decides `cancel_in_progress`. Such a group is there to save work, and is no sign of a
+    /// deployment.
+    pub may_cancel: SinceFormat<7, bool>,
 }
 
 /// The result of evaluating an undecided job: skip it, fail it or expand it into jobs.

@@ -55,6 +55,12 @@ impl Node {
         self.drain || self.leave.is_some()
     }
 
+    /// Returns whether the process has announced its stop, and leaves its jobs running for the next one.
+    #[must_use]
+    pub fn may_restart_with_jobs(&self) -> bool {
+        self.leave.is_some_and(|leave| leave.until.is_none())
+    }
+
     /// Returns whether the node has a drain deadline that has passed at `now`.
     #[must_use]
     pub fn is_past_drain_deadline(&self, now: Timestamp) -> bool {

@@ -46,6 +46,12 @@ impl Retry {
         }
     }
 
+    /// Returns whether the workflow file itself asks for another attempt after a loss.
+    #[must_use]
+    pub fn asks_after_loss(&self) -> bool {
+        *self.is_explicit && self.lost
+    }
+
     /// Returns whether to retry after an attempt that ended with `outcome`. `counted` is the number of
     /// unsuccessful attempts, including that attempt.
     pub fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {

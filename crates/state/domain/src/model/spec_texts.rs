@@ -66,6 +66,16 @@ impl JobSpec {
     }
 }
 
+impl StepSpec {
+    /// Like [`JobSpec::texts`], for one step.
+    #[must_use]
+    pub fn texts(&self) -> Vec<SpecText<'_>> {
+        let mut texts = Texts(Vec::new());
+        texts.add_step(self);
+        texts.0
+    }
+}
+
 struct Texts<'a>(Vec<SpecText<'a>>);
 
 impl<'a> Texts<'a> {

@@ -1,8 +1,8 @@
 //! Compares the attempts that nodes report in heartbeats with the state, to resend lost requests and to
 //! withdraw unacknowledged placements.
 //!
-//! Placements are withdrawn only from nodes that send heartbeats. A silent node may have started the attempt,
-//! so it keeps its attempts until its lease expires.
+//! Placements are withdrawn only from nodes that send heartbeats. Those of a silent node are lost, like its
+//! other attempts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

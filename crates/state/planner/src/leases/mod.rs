@@ -6,30 +6,33 @@
 //! before a later leader declares the node lost.
 //!
 //! A lease that the leader has given up is never renewed, because `LoseNode` may already have been proposed. The
-//! leader gives it up when it expires, or later if the node's jobs go on without it (docs/adr/0054).
+//! leader gives it up when it expires, or later if the node's jobs are worth waiting for. Single attempts that may run
+//! twice are given up without the lease, and so can go sooner (docs/adr/0054).
 //!
 //! All times in this module are on the leader's monotonic clock, and count from the start of its first quorum
 //! check.
 
 mod cooldown;
 mod holdings;
+mod patience;
 
 use cooldown::Cooldown;
 pub use holdings::{Correction, Heartbeat, UnacknowledgedPlacements};
+use patience::{Patience, SilentNode};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::{ClusterState, Unavailability, UnavailableNodes};
-use domain::{BootId, Node, NodeId, Outcome};
-use state_machine::{Effect, EndReservation};
+use domain::{BootId, Node, NodeId, Outcome, Timestamp};
+use state_machine::{AbandonAttempts, Effect, EndReservation};
 
 use crate::Plan;
 
 /// A node counts as silent when its last heartbeat is older than the lease duration divided by this number.
 /// That is several heartbeat intervals, but well before the lease expires.
-const SILENCE_DIVISOR: u32 = 5;
+const SILENCE_DIVISOR: u32 = 6;
 /// Bounds for the silence timeout. It must exceed the heartbeat interval, but be short enough that jobs do
 /// not wait long for a dead node.
 const MIN_SILENCE: Duration = Duration::from_millis(250);
@@ -37,19 +40,19 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// A reservation is ended when its node has been unable to take jobs for this long. The delay keeps a leader
 /// change or a short cooldown from costing a job its reservation.
 const STRANDED_RESERVATION_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A new leader waits this many leases for a worker whose jobs go on. After all peers were away, the worker may first
-/// wait for the timeouts of those that still are.
-const LEASES_TO_FIND_A_LEADER: u32 = 3;
+/// Even with a short lease, no attempt is given up ahead of its node after less silence. A busy machine stalls for seconds.
+const MIN_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The node leases that the leader tracks during one Raft term.
 #[derive(Debug)]
 pub struct LeaseTable {
     duration: Duration,
-    /// How long after a node's last lease began its jobs that are safe to run twice go on.
+    /// How long after a node's last lease began its jobs without a mark go on.
     safe_job_time: Duration,
     /// When the leader's last successful quorum check began.
     confirmed: Duration,
+    /// The wall clock at that check. The state's own time stands still while nothing is committed.
+    wall_time: Timestamp,
     leases: BTreeMap<NodeId, Lease>,
     cooldowns: BTreeMap<NodeId, Cooldown>,
     /// Nodes that have a reservation but cannot take jobs, each with the time this was first seen.
@@ -83,13 +86,14 @@ impl LeaseTable {
             duration,
             safe_job_time: Duration::ZERO,
             confirmed: Duration::ZERO,
+            wall_time: Timestamp(0),
             leases: BTreeMap::new(),
             cooldowns: BTreeMap::new(),
             absent: BTreeMap::new(),
         }
     }
 
-    /// Sets for how long jobs that are safe to run twice go on without a new lease.
+    /// Sets for how long jobs without a mark go on without a new lease.
     #[must_use]
     pub fn with_safe_job_time(self, safe_job_time: Duration) -> Self {
         Self { safe_job_time, ..self }
@@ -98,6 +102,11 @@ impl LeaseTable {
     /// Records a successful quorum check that started at the time `began`.
     pub fn confirm(&mut self, began: Duration) {
         self.confirmed = began;
+    }
+
+    /// Sets the time from which the table tells how long jobs have run.
+    pub fn set_wall_time(&mut self, now: Timestamp) {
+        self.wall_time = now;
     }
 
     /// Counts the silence of every node from the next [`Self::expire`] on, as a new leader does. For a leader that
@@ -169,16 +178,62 @@ impl LeaseTable {
         candidates: &[NodeId],
         now: Duration,
     ) -> bool {
-        let Some(lease) = self.leases.get(&node).filter(|lease| !lease.is_given_up) else { return false };
-        let silent_for = (now + self.duration).saturating_sub(lease.expires);
-        let may_be_looking_for_leader = || {
-            lease.heartbeat.is_none()
-                && silent_for < self.duration * LEASES_TO_FIND_A_LEADER
-                && state.is_worker(node)
-                && state.held_jobs(node).any(|(id, job)| state.goes_on_alone(id, job))
-        };
-        let would_only_lose_work = || !lease.has_successor && state.is_worth_waiting_for(node, candidates);
-        silent_for < self.safe_job_time && (may_be_looking_for_leader() || would_only_lose_work())
+        let lease = self.leases.get(&node).filter(|lease| !lease.is_given_up && !lease.has_successor);
+        lease.is_some_and(|lease| {
+            self.patience().waits_for(&self.silence(state, node, lease, candidates, now))
+        })
+    }
+
+    /// Returns the commands that give up single attempts on silent nodes. Call [`Self::expire`] first.
+    #[must_use]
+    pub fn abandon(&self, state: &ClusterState, now: Duration) -> Vec<AbandonAttempts> {
+        let patience = self.patience();
+        let is_silent = |lease: &Lease| !lease.is_given_up && self.silent_for(lease, now) >= patience.least;
+        let silent = Vec::from_iter(self.leases.iter().filter(|(_, lease)| is_silent(lease)));
+        if silent.is_empty() {
+            return Vec::new();
+        }
+
+        let candidates = Vec::from_iter(self.candidates(state, now));
+        let mut commands = Vec::new();
+        for (&node, lease) in silent {
+            let jobs = patience.jobs_to_abandon(&self.silence(state, node, lease, &candidates, now));
+            let attempts = Vec::from_iter(jobs.into_iter().map(|(id, job)| (job.attempt_id(id), job.fence)));
+            commands.extend((!attempts.is_empty()).then_some(AbandonAttempts { node, attempts }));
+        }
+        commands
+    }
+
+    fn patience(&self) -> Patience {
+        let least = self.silence_timeout().max(MIN_PATIENCE).min(self.duration);
+        Patience { lease: self.duration, least, safe_job_time: self.safe_job_time }
+    }
+
+    fn silent_for(&self, lease: &Lease, now: Duration) -> Duration {
+        (now + self.duration).saturating_sub(lease.expires)
+    }
+
+    fn silence<'a>(
+        &self,
+        state: &'a ClusterState,
+        id: NodeId,
+        lease: &Lease,
+        others: &'a [NodeId],
+        now: Duration,
+    ) -> SilentNode<'a> {
+        let silent_for = self.silent_for(lease, now);
+        let since = Timestamp(state.now.max(self.wall_time).0.saturating_sub(silent_for.as_millis() as u64));
+        let is_silent = |lease: &Lease| self.silent_for(lease, now) > self.silence_timeout() / 2;
+        let is_any_peer_silent = state.peers().any(|(peer, _)| self.leases.get(peer).is_some_and(is_silent));
+        SilentNode {
+            state,
+            id,
+            silent_for,
+            since,
+            was_heard: lease.heartbeat.is_some(),
+            is_any_peer_silent,
+            others,
+        }
     }
 
     /// Drops a lease after the node's loss was committed. If the node registers again, it gets a new lease.
@@ -246,7 +301,9 @@ impl LeaseTable {
         }
     }
 
-    fn silence_timeout(&self) -> Duration {
+    /// Returns how long a node may go without a heartbeat before it gets no more jobs.
+    #[must_use]
+    pub fn silence_timeout(&self) -> Duration {
         (self.duration / SILENCE_DIVISOR).clamp(MIN_SILENCE, MAX_SILENCE)
     }
 

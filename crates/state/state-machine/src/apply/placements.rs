@@ -194,6 +194,7 @@ impl ApplyContext<'_> {
             log_bytes: 0,
             annotations: Arc::default(),
             details: None.into(),
+            mark: None.into(),
         };
         self.state.attempts.insert(id, record);
 

@@ -1,4 +1,4 @@
-//! Applies what a runner reports about its attempt: the start, the steps, pauses and the end.
+//! Applies what a runner reports about its attempt: the start, the mark, the steps, pauses and the end.
 //!
 //! A report must name the job's current *fence*: the index of the log entry that placed it. So a node that has lost
 //! the job cannot change it. A report may arrive twice, and never changes a job that has finished.
@@ -6,14 +6,16 @@
 use std::sync::Arc;
 
 use domain::{
-    Annotation, Artifact, Attempt, AttemptDetails, AttemptId, FailureExcerpt, Fence, Job, JobChange,
-    JobState, NodeId, Outcome, Refusal, Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints,
-    Timestamp, invalid, limits, not_found, planted_bugs, shared_list, wrong_state,
+    Annotation, Artifact, Attempt, AttemptDetails, AttemptId, Capability, FailureExcerpt, Fence, Job,
+    JobChange, JobState, Mark, NodeId, Outcome, Refusal, Release, Reply, ResourceUse, SinceFormat,
+    StepResult, TestFingerprints, Timestamp, invalid, limits, not_found, planted_bugs, shared_list,
+    wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
 use super::copies::use_blob;
 use super::machine_lessons::note_work;
+use super::marks::{check_mark, mark_at_start, store_mark};
 use super::statements::queue_statements;
 use super::{ApplyCommand, ApplyContext, ApplyResult, check_limit, truncate_reason};
 use crate::Authority;
@@ -36,7 +38,7 @@ pub struct AttemptReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     Started {
-        /// When the container started, by the node's clock.
+        /// When the first step started, by the node's clock.
         at: Timestamp,
     },
     /// The results of all steps so far. Accepted only while the job is placed or running.
@@ -63,6 +65,8 @@ pub enum Progress {
         at: Timestamp,
     },
     Resumed,
+    /// The next step can act outside the cluster. If it is the first step, this also reports the start.
+    Marked(Mark),
 }
 
 impl Progress {
@@ -85,6 +89,10 @@ impl Progress {
 impl ApplyCommand for AttemptReport {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
+    }
+
+    fn since(&self) -> Release {
+        if matches!(self.what, Progress::Marked(_)) { Capability::Marks.release() } else { Release::FIRST }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -128,12 +136,14 @@ impl ApplyContext<'_> {
         let id = report.attempt.job;
         match &report.what {
             Progress::Started { at } => {
-                if self.state.jobs.get(&id).is_some_and(|job| job.state == JobState::Placed) {
-                    self.set_start_time(report.attempt, *at);
-                    self.move_job(id, JobState::Running);
-                    // A new machine of a pool has now proved that it can run jobs.
-                    note_work(self.state, report.node);
+                if self.start_if_placed(report, *at) {
+                    mark_at_start(self.state, id);
                 }
+            }
+            Progress::Marked(mark) => {
+                check_mark(self.state, report.attempt, mark)?;
+                self.start_if_placed(report, mark.at);
+                store_mark(self.state, report.attempt, mark.clone());
             }
             Progress::Steps { steps } => {
                 check_steps(steps)?;
@@ -182,6 +192,19 @@ impl ApplyContext<'_> {
             }
         }
         Ok(Reply::Done)
+    }
+
+    /// Returns false if the attempt had started before.
+    fn start_if_placed(&mut self, report: &AttemptReport, at: Timestamp) -> bool {
+        let id = report.attempt.job;
+        let is_placed = self.state.jobs.get(&id).is_some_and(|job| job.state == JobState::Placed);
+        if is_placed {
+            self.set_start_time(report.attempt, at);
+            self.move_job(id, JobState::Running);
+            // A new machine of a pool has now proved that it can run jobs.
+            note_work(self.state, report.node);
+        }
+        is_placed
     }
 
     /// Ends an attempt. Its job either gets another attempt, or finishes with the same outcome.

@@ -12,6 +12,7 @@ use domain::{Actor, Allowance, AuditRecord, Capability, Fence, Policy, Release, 
 use crate::apply::ApplyContext;
 use crate::apply::copies::index_existing_blobs;
 use crate::apply::latest_results::start_ref_verdicts;
+use crate::apply::marks::mark_running_attempts;
 use crate::apply::policy::refresh_scopes;
 use crate::apply::ref_histories::start_ref_histories;
 use crate::apply::run_numbers::start_workflow_run_numbers;
@@ -44,6 +45,9 @@ pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
     if gains(Capability::OneBehaviour) {
         state.migrate_defaults(context.fence);
         audit_migration(state, &before, context.fence);
+    }
+    if gains(Capability::Marks) {
+        mark_running_attempts(state);
     }
 
     if gains(Capability::MachineTrust) {
