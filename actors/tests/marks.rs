@@ -55,7 +55,9 @@ async fn step_with_a_secret_waits_for_a_leader_and_earlier_steps_do_not() {
 #[tokio::test]
 async fn replaced_attempt_never_starts_its_step_with_a_secret() {
     let (rig, mut running) = wait_for_mark_without_leader(232).await;
-    rig.copy.apply(AbandonAttempts { node: rig.id, attempts: vec![(rig.attempt, rig.fence)] }.into());
+    rig.copy.apply(
+        AbandonAttempts { node: rig.id, attempts: vec![(rig.attempt, rig.fence)], expired: None }.into(),
+    );
     rig.copy.cut_off.send_replace(false);
 
     let finished = running.end().await;

@@ -23,29 +23,26 @@ pub(super) struct ClusterClearance {
 impl Clearance for ClusterClearance {
     fn confirm(&self) -> BoxFuture<'_, Result<(), StartRefused>> {
         async {
-            let node = self.context.options.facts.node;
-            let job_state = current_job_state(&self.context.replica.state(), node, self.attempt, self.fence);
-            if job_state != Some(JobState::Running) {
-                self.commit(Progress::Started { at: clock::now() }).await?;
+            let state = self.context.replica.state();
+            let job_state =
+                current_job_state(&state, self.context.options.facts.node, self.attempt, self.fence);
+            let is_marked_by_start = state.cause_in_settings(self.attempt.job).is_some();
+            drop(state);
+
+            let started = Progress::Started { at: clock::now() };
+            if is_marked_by_start {
+                self.commit_mark(started).await
+            } else if job_state == Some(JobState::Running) {
+                Ok(())
+            } else {
+                self.commit(started).await
             }
-            if self.context.replica.state().is_marked(self.attempt.job) {
-                self.wait_until_marked_steps_may_run().await;
-            }
-            Ok(())
         }
         .boxed()
     }
 
     fn mark(&self, mark: Mark) -> BoxFuture<'_, Result<(), StartRefused>> {
-        async {
-            let is_marked = self.context.active_runners().get(&self.attempt).is_some_and(|own| own.is_marked);
-            if !is_marked {
-                self.commit(Progress::Marked(mark)).await?;
-                self.wait_until_marked_steps_may_run().await;
-            }
-            Ok(())
-        }
-        .boxed()
+        self.commit_mark(Progress::Marked(mark)).boxed()
     }
 }
 
@@ -62,30 +59,47 @@ impl ClusterClearance {
         }
     }
 
-    /// After an outage, the mark may be committed before the lease is renewed. Ending the attempt with the lease would
-    /// then kill it at once.
-    async fn wait_until_marked_steps_may_run(&self) {
+    /// The leader takes a lock away only while the node has no lease. So an attempt still has its lock if one lease has
+    /// lasted from before the commit until now. Otherwise the commit is repeated.
+    async fn commit_mark(&self, what: Progress) -> Result<(), StartRefused> {
+        while !self.is_marked() {
+            let lease_end = self.wait_for_lease().await;
+            self.commit(what.clone()).await?;
+            self.take_deadline_of_mark(lease_end);
+        }
+        Ok(())
+    }
+
+    fn is_marked(&self) -> bool {
+        self.context.active_runners().get(&self.attempt).is_some_and(|runner| runner.is_marked)
+    }
+
+    fn is_enough(&self, lease_end: Option<Instant>) -> bool {
+        let needs_lease = self.context.replica.state().deadline_of(self.attempt.job, true) == Deadline::Lease;
+        let needed = Instant::now() + self.context.options.first_lease / LEASE_DIVISOR;
+        !needs_lease || lease_end.is_some_and(|end| end >= needed)
+    }
+
+    /// Returns the end of the lease.
+    async fn wait_for_lease(&self) -> Option<Instant> {
         let mut lease = self.context.deadline.subscribe();
-        while !self.take_deadline_of_mark() {
+        loop {
+            let lease_end = *lease.borrow_and_update();
+            if self.is_enough(lease_end) {
+                return lease_end;
+            }
             // `self` holds the sender, so the channel stays open.
             drop(lease.changed().await);
         }
     }
 
-    /// Returns false, and changes nothing, if that deadline is too near.
-    fn take_deadline_of_mark(&self) -> bool {
-        let context = &self.context;
-        let state = context.replica.state();
-        let mut runners = context.active_runners();
-        let Some(runner) = runners.get_mut(&self.attempt) else { return false };
-
-        let needed = Instant::now() + context.options.first_lease / LEASE_DIVISOR;
-        let has_lease = context.deadline.borrow().is_some_and(|end| end >= needed);
-        if !has_lease && state.deadline_of(self.attempt.job, true) == Deadline::Lease {
-            return false;
+    /// Changes nothing if too little of that lease is left.
+    fn take_deadline_of_mark(&self, lease_end: Option<Instant>) {
+        let state = self.context.replica.state();
+        let mut runners = self.context.active_runners();
+        if let Some(runner) = runners.get_mut(&self.attempt).filter(|_| self.is_enough(lease_end)) {
+            runner.is_marked = true;
+            runner.deadline.send_replace(self.context.deadline_for(&state, self.attempt, true));
         }
-        runner.is_marked = true;
-        runner.deadline.send_replace(context.deadline_for(&state, self.attempt, true));
-        true
     }
 }

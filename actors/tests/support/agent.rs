@@ -41,5 +41,7 @@ pub fn fit_workflow(text: &str) -> String {
 /// Removes the lines that a log has only if its job runs through the agent.
 pub fn without_own_lines(log: &str) -> String {
     let log = if SshHost::runs_all_jobs() { fixtures::without_header(log) } else { log };
-    log.split_inclusive('\n').filter(|line| !line.ends_with(" to the machine\n")).collect()
+    log.split_inclusive('\n')
+        .filter(|line| !line.ends_with(" to the machine\n") && !line.starts_with("Checking out commit "))
+        .collect()
 }

@@ -289,6 +289,7 @@ fn first_commands() -> Result<Vec<Command>> {
         Command::from(state_machine::AbandonAttempts {
             node: NodeId(1),
             attempts: vec![(ATTEMPT, Fence(1))],
+            expired: None,
         }),
         report(Progress::Steps { steps: steps() }),
         report(Progress::Finished {

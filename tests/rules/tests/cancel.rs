@@ -140,7 +140,12 @@ fn members_last_through_their_group_or_by_themselves() {
 }
 
 fn in_group(id: u128, cancel_in_progress: bool) -> NewRun {
-    let concurrency = Some(Concurrency { group: "live".to_owned(), cancel_in_progress, queue_all: false, may_cancel: false.into() });
+    let concurrency = Some(Concurrency {
+        group: "live".to_owned(),
+        cancel_in_progress,
+        queue_all: false,
+        may_cancel: false.into(),
+    });
     NewRun { concurrency, ..run(id, vec![NewJob::named("deploy"), always("clean", &[0])]) }
 }
 

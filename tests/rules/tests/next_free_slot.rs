@@ -192,7 +192,12 @@ fn approved_deployment_keeps_limits_and_its_concurrency_group() {
     assert_eq!(schedule(cluster), [1]);
     add_to_other(cluster, 2, sized(1));
 
-    let group = Concurrency { group: "ship".to_owned(), cancel_in_progress: false, queue_all: true, may_cancel: false.into() };
+    let group = Concurrency {
+        group: "ship".to_owned(),
+        cancel_in_progress: false,
+        queue_all: true,
+        may_cancel: false.into(),
+    };
     for id in [3, 4] {
         add(cluster, id, vec![NewJob { concurrency: Some(group.clone()), ..deploying("live", 1) }]);
         approve(cluster, id);

@@ -174,7 +174,7 @@ fn job_is_tried_again_before_its_mark_or_if_its_file_asks_for_that() {
 fn attempt_is_either_abandoned_or_marked() {
     let abandon = |cluster: &Cluster| {
         let job = cluster.state.jobs.get(&JOB).unwrap();
-        AbandonAttempts { node: NODE, attempts: vec![(job.attempt_id(JOB), job.fence)] }
+        AbandonAttempts { node: NODE, attempts: vec![(job.attempt_id(JOB), job.fence)], expired: None }
     };
 
     let mut cluster = with_running(two_peers(), plain());
@@ -250,6 +250,31 @@ fn lock_is_kept_for_one_lease() {
             assert_eq!(patience(with_running(two_peers(), new.clone()), table(), worked), 30);
         }
     }
+}
+
+#[test]
+fn lock_is_freed_without_ending_the_other_jobs_of_its_node() {
+    let mut cluster = with_marked(two_peers(), plain());
+    cluster.push(vec![run(2, vec![deployment()])]);
+    cluster.start(job(2, 0));
+    let mut table = table();
+    beat(&mut table, NODE, 0).unwrap();
+    assert_eq!(table.abandon(&cluster.state, at(29)), []);
+
+    assert_eq!(table.expire(&cluster.state, at(30)), []);
+    let [command] = <[_; 1]>::try_from(table.abandon(&cluster.state, at(30))).unwrap();
+    assert_eq!(beat(&mut table, NODE, 31), Err(RenewError::Expired));
+
+    cluster.done(AbandonAttempts { expired: Some(BootId(7)), ..command.clone() });
+    assert_eq!(cluster.states(2), [JobState::Running]);
+
+    cluster.done(command);
+    assert_eq!(
+        [cluster.states(1), cluster.states(2)],
+        [[JobState::Running], [JobState::Finished(Outcome::Lost)]]
+    );
+    assert_eq!(table.abandon(&cluster.state, at(32)), []);
+    assert_eq!(beat(&mut table, NODE, 32), Ok(at(30)));
 }
 
 #[test]

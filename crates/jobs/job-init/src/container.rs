@@ -70,7 +70,7 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
         lease::watch(lease, Arc::clone(&state));
     }
     if control.join(Order::file_name(1)).exists() {
-        // The node writes the first order before the container starts, so it never announces that order.
+        // The node may have announced the first order before the FIFO was open.
         state.change(|s| s.announced = 1);
     }
     if control.join(work_wire::REQUEST_FILE).exists() {

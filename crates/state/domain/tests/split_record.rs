@@ -20,7 +20,7 @@ const RUN: &str = concat!(
     r#""git_ref":"refs/heads/main","commit":"c","before":"","sender":"ada","title":"t","payload":"","from_fork":false,"#,
     r#""base_ref":"","cause":null,"whole":[],"merge":null,"verified":null,"trial":null,"is_from_member":false,"ref_move":null,"warm_up":null,"is_by_job":false},"jobs":5,"declared":4,"concurrency":null,"#,
     r#""open_jobs":6,"created_at":7,"finished_at":8,"outcome":"Lost","cancel_requested":true,"error":"ci.yml:1:1: no","#,
-    r#""counted":0,"is_like_github":false,"rollback":null}"#
+    r#""counted":0,"is_like_github":false,"rollback":null,"is_cancel_forced":false}"#
 );
 
 fn hash(value: &impl Hash) -> u64 {

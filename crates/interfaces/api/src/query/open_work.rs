@@ -28,6 +28,10 @@ impl Queries {
         self.state.held_jobs(id).filter(|(job, _)| self.can_see_run(job.run))
     }
 
+    pub(crate) fn is_open_job(&self, id: JobId) -> bool {
+        self.can_see_run(id.run) && self.state.jobs.get(&id).is_some_and(|job| job.outcome().is_none())
+    }
+
     pub(crate) fn is_queued(&self, id: JobId) -> bool {
         self.can_see_run(id.run) && self.state.turn_of(id).is_some()
     }

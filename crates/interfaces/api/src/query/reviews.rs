@@ -74,10 +74,13 @@ impl Queries {
     /// Says why nobody can approve a job, or None if somebody can. For a finished job, that is about the rerun or the
     /// rollback that the caller would start.
     pub fn missing_approver(&self, id: JobId, is_new_rollback: bool) -> Option<String> {
-        let job = self.state.jobs.get(&id).filter(|_| self.can_see_run(id.run))?;
-        let approvers = match job.outcome() {
-            None => self.state.approvers_of_job(id, now())?,
-            Some(_) => self.state.approvers_of_repeat(id, is_new_rollback, self.viewer, now())?,
+        if !self.can_see_run(id.run) {
+            return None;
+        }
+        let approvers = if self.is_open_job(id) {
+            self.state.approvers_of_job(id, now())?
+        } else {
+            self.state.approvers_of_repeat(id, is_new_rollback, self.viewer, now())?
         };
 
         let mut parts = vec![describe_missing_approver(&self.state, id, &approvers)?];

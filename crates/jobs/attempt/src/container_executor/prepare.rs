@@ -65,12 +65,6 @@ pub(super) async fn prepare<'m>(
 
     let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
     let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
-    // The first step must wait if the node has work to do in the started container: making the tool volume writable,
-    // or connecting to a workspace that is inside the container instead of mounted from the node.
-    let has_work_after_start = keeps_tools || machine.folders.are_in_container();
-    if !has_work_after_start {
-        write_first_order(running).await?;
-    }
     running.stopwatch.lap(Phase::Preparation);
 
     let extras = &mut running.inputs.containers.extras;
@@ -144,25 +138,6 @@ async fn adapt_to_image(
     job_image::describe(executor, running, &identity).await;
     job_image::check_home(executor, running, &identity).await;
     Ok(())
-}
-
-/// Writes the order for the first step before the container starts, so that the step need not wait for the node.
-async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
-    if let Some(tokens) = &running.inputs.forge_tokens {
-        // `texts` has every `github.token` that the job has had, so a second one means that the first was replaced.
-        let was_renewed = tokens.texts().nth(1).is_some();
-        // Write no order with a stale token. The node sends the order after the start instead, with a fresh token.
-        if tokens.is_expiring() || was_renewed {
-            return Ok(());
-        }
-    }
-
-    let Some((number, order)) = running.log.take_next_order() else { return Ok(()) };
-    running.network.begin_order(&order);
-
-    let directories = running.directories.clone();
-    let written = blocking(move || directories.write_order(number, &order)).await;
-    written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
 /// Records the named volumes of the job and its services. They outlive the job, so jobs can influence each other

@@ -219,13 +219,17 @@ impl AttemptDirectory {
         }
     }
 
-    /// Writes an order for the init. Blocking.
+    /// Writes an order for the init. One that is just starting looks for the first order itself, so the file must appear
+    /// whole. Blocking.
     pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
         let path = self.control.join(Order::file_name(number));
-        remove_file(&path)?;
+        let partial = path.with_extension("part");
+        remove_file(&partial)?;
+
         // Use `create_new`, so that the write cannot go through a link that the job has put there.
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path)?;
-        file.write_all(&order.encode())
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(&partial)?;
+        file.write_all(&order.encode())?;
+        fs::rename(partial, path)
     }
 
     /// Opens the FIFO through which the init wakes the node for events other than output. Needs a Tokio

@@ -6,8 +6,8 @@
 //! before a later leader declares the node lost.
 //!
 //! A lease that the leader has given up is never renewed, because `LoseNode` may already have been proposed. The
-//! leader gives it up when it expires, or later if the node's jobs are worth waiting for. Single attempts that may run
-//! twice are given up without the lease, and so can go sooner (docs/adr/0054).
+//! leader gives it up when it expires, or later if the node's jobs are worth waiting for. Single attempts can be
+//! given up before that (docs/adr/0054).
 //!
 //! All times in this module are on the leader's monotonic clock, and count from the start of its first quorum
 //! check.
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::{ClusterState, Unavailability, UnavailableNodes};
-use domain::{BootId, Node, NodeId, Outcome, Timestamp};
+use domain::{AttemptId, BootId, Fence, Job, JobId, Node, NodeId, Outcome, Timestamp};
 use state_machine::{AbandonAttempts, Effect, EndReservation};
 
 use crate::Plan;
@@ -66,13 +66,15 @@ struct Lease {
     /// None before the node's first heartbeat in this term.
     heartbeat: Option<Arc<Heartbeat>>,
     is_given_up: bool,
+    /// The marked attempts whose end the leader has proposed. The lease is not renewed while one of them is open.
+    expiring: Vec<(AttemptId, Fence)>,
     /// Whether another process has asked for the node's place since the lease was last renewed.
     has_successor: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RenewError {
-    /// The leader has given the lease up, and the node is about to be marked as lost.
+    /// The lease has expired, and the node or some of its attempts are about to be marked as lost.
     Expired,
     /// The last quorum check is too old, so this node may no longer be the leader.
     NotLeader,
@@ -112,13 +114,14 @@ impl LeaseTable {
     /// Counts the silence of every node from the next [`Self::expire`] on, as a new leader does. For a leader that
     /// could grant no leases for a while, and has kept its term.
     pub fn restart(&mut self) {
-        self.leases.retain(|_, lease| lease.is_given_up);
+        self.leases.retain(|_, lease| lease.is_given_up || !lease.expiring.is_empty());
     }
 
     /// Renews a registered node's lease. Returns the granted duration, measured from the heartbeat's arrival.
     pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, RenewError> {
         let Heartbeat { node, boot, received_at: now, .. } = heartbeat;
-        if self.leases.get(&node).is_some_and(|lease| lease.boot == boot && lease.is_given_up) {
+        let earlier = self.leases.get(&node).filter(|lease| lease.boot == boot);
+        if earlier.is_some_and(|lease| lease.is_given_up || !lease.expiring.is_empty()) {
             return Err(RenewError::Expired);
         }
         let granted = self.duration.saturating_sub(now.saturating_sub(self.confirmed));
@@ -131,6 +134,7 @@ impl LeaseTable {
             expires: now + self.duration,
             heartbeat: Some(Arc::new(heartbeat)),
             is_given_up: false,
+            expiring: Vec::new(),
             has_successor: false,
         };
         self.leases.insert(node, lease);
@@ -147,6 +151,10 @@ impl LeaseTable {
     pub fn expire(&mut self, state: &ClusterState, now: Duration) -> Vec<(NodeId, BootId)> {
         self.leases.retain(|id, lease| state.is_registered(*id, lease.boot));
         self.cooldowns.retain(|id, _| state.nodes.contains(id));
+        for lease in self.leases.values_mut() {
+            lease.expiring.retain(|(attempt, fence)| is_open(state, *attempt, *fence));
+        }
+
         let mut expired = Vec::new();
         for (id, node) in state.nodes.iter().filter(|(_, node)| !node.lost) {
             let fresh = Lease {
@@ -154,6 +162,7 @@ impl LeaseTable {
                 expires: now + self.duration,
                 heartbeat: None,
                 is_given_up: false,
+                expiring: Vec::new(),
                 has_successor: false,
             };
             if self.leases.entry(*id).or_insert(fresh).expires <= now {
@@ -186,21 +195,28 @@ impl LeaseTable {
 
     /// Returns the commands that give up single attempts on silent nodes. Call [`Self::expire`] first.
     #[must_use]
-    pub fn abandon(&self, state: &ClusterState, now: Duration) -> Vec<AbandonAttempts> {
+    pub fn abandon(&mut self, state: &ClusterState, now: Duration) -> Vec<AbandonAttempts> {
         let patience = self.patience();
         let is_silent = |lease: &Lease| !lease.is_given_up && self.silent_for(lease, now) >= patience.least;
-        let silent = Vec::from_iter(self.leases.iter().filter(|(_, lease)| is_silent(lease)));
+        let silent =
+            Vec::from_iter(self.leases.iter().filter(|(_, lease)| is_silent(lease)).map(|(id, _)| *id));
         if silent.is_empty() {
             return Vec::new();
         }
 
         let candidates = Vec::from_iter(self.candidates(state, now));
         let mut commands = Vec::new();
-        for (&node, lease) in silent {
-            let jobs = patience.jobs_to_abandon(&self.silence(state, node, lease, &candidates, now));
-            let attempts = Vec::from_iter(jobs.into_iter().map(|(id, job)| (job.attempt_id(id), job.fence)));
-            commands.extend((!attempts.is_empty()).then_some(AbandonAttempts { node, attempts }));
+        for node in silent {
+            let Some(lease) = self.leases.get(&node) else { continue };
+            let silence = self.silence(state, node, lease, &candidates, now);
+            let attempts = attempts_of(patience.jobs_to_abandon(&silence));
+            let expiring = attempts_of(patience.jobs_to_expire(&silence));
+
+            commands.push(AbandonAttempts { node, attempts, expired: None });
+            commands.push(AbandonAttempts { node, attempts: expiring.clone(), expired: Some(lease.boot) });
+            self.leases.entry(node).and_modify(|lease| lease.expiring = expiring);
         }
+        commands.retain(|command| !command.attempts.is_empty());
         commands
     }
 
@@ -366,4 +382,12 @@ impl LeaseTable {
             _ => None,
         }
     }
+}
+
+fn attempts_of(jobs: Vec<(JobId, &Job)>) -> Vec<(AttemptId, Fence)> {
+    jobs.into_iter().map(|(id, job)| (job.attempt_id(id), job.fence)).collect()
+}
+
+fn is_open(state: &ClusterState, attempt: AttemptId, fence: Fence) -> bool {
+    state.jobs.get(&attempt.job).is_some_and(|job| job.fence == fence && job.outcome().is_none())
 }

@@ -57,6 +57,17 @@ impl Patience {
         node.state.held_jobs(node.id).filter(is_due).collect()
     }
 
+    /// Returns the marked jobs that end with the node's lease, although the leader waits for its other jobs.
+    pub(super) fn jobs_to_expire<'a>(self, node: &SilentNode<'a>) -> Vec<(JobId, &'a Job)> {
+        if node.silent_for < self.lease
+            || self.may_be_looking_for_leader(node)
+            || node.state.is_only_peer(node.id)
+        {
+            return Vec::new();
+        }
+        node.state.held_jobs(node.id).filter(|(id, _)| ends_with_lease(node.state, *id)).collect()
+    }
+
     /// Returns whether the leader leaves a node its jobs although its lease has expired.
     pub(super) fn waits_for(self, node: &SilentNode<'_>) -> bool {
         let state = node.state;
@@ -70,14 +81,10 @@ impl Patience {
             return true;
         }
 
-        // Only the loss of the whole node ends a marked job.
-        let is_over = |id: JobId| {
-            state.is_marked(id) && (state.must_stop(id) || state.deadline_of(id, true) == Deadline::Lease)
+        let is_worth_waiting_for = |(id, job): (JobId, &Job)| {
+            !ends_with_lease(state, id) && node.silent_for < self.for_job(node, id, job)
         };
-        let holds_others_up = is_expanding(state, node.id) || jobs().any(|(id, _)| is_over(id));
-        let is_worth_waiting_for =
-            |(id, job): (JobId, &Job)| !is_over(id) && node.silent_for < self.for_job(node, id, job);
-        (!holds_others_up || self.may_be_looking_for_leader(node)) && jobs().any(is_worth_waiting_for)
+        !is_expanding(state, node.id) && jobs().any(is_worth_waiting_for)
     }
 
     fn may_be_looking_for_leader(self, node: &SilentNode<'_>) -> bool {
@@ -127,6 +134,10 @@ impl Patience {
             self.safe_job_time
         }
     }
+}
+
+fn ends_with_lease(state: &ClusterState, id: JobId) -> bool {
+    state.is_marked(id) && (state.must_stop(id) || state.deadline_of(id, true) == Deadline::Lease)
 }
 
 fn is_expanding(state: &ClusterState, node: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! Ends attempts, and requeues jobs whose attempt was lost.
 
-use domain::{AttemptId, Fence, JobId, JobState, NodeId, Outcome, Reply, not_found};
+use domain::{AttemptId, BootId, Fence, JobId, JobState, NodeId, Outcome, Reply, not_found};
 use serde::{Deserialize, Serialize};
 
 use super::flaky_tests::record_flakes;
@@ -18,6 +18,9 @@ const MAX_DRAINED_ATTEMPTS: u16 = 100;
 pub struct AbandonAttempts {
     pub node: NodeId,
     pub attempts: Vec<(AttemptId, Fence)>,
+    /// The process whose lease has expired, and is not renewed while these attempts are open. Marked attempts then end
+    /// too, unless the node has registered again.
+    pub expired: Option<BootId>,
 }
 
 impl ApplyCommand for AbandonAttempts {
@@ -28,10 +31,11 @@ impl ApplyCommand for AbandonAttempts {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let node = context.state.nodes.get(&self.node).ok_or_else(|| not_found("node", self.node))?;
         let reason = format!("node {} stopped answering", node.name);
+        let has_expired = self.expired == Some(node.boot);
 
         for (attempt, fence) in &self.attempts {
             let is_open = context.check_open(*attempt, *fence, self.node).is_ok();
-            if is_open && context.state.may_abandon(attempt.job) {
+            if is_open && (has_expired || context.state.may_abandon(attempt.job)) {
                 context.lose_attempt(attempt.job, &reason);
             }
         }
