@@ -1,4 +1,4 @@
-//! Tests the checks before a container starts: whether the attempt is still placed here, and whether the
+//! Tests the checks before a step starts: whether the attempt is still placed here, and whether the
 //! machine can run it.
 
 use std::path::{Path, PathBuf};
@@ -27,11 +27,11 @@ async fn attempt_with_withdrawn_placement_does_not_start() {
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
     assert!(finished.reason.contains("stale fence"), "{}", finished.reason);
-    assert!(rig.containers().await.is_empty() && !rig.file("workspace/ran").exists());
+    assert!(!rig.file("workspace/ran").exists());
 }
 
 #[tokio::test]
-async fn placement_cannot_be_withdrawn_once_its_container_may_run() {
+async fn placement_cannot_be_withdrawn_once_its_first_step_may_run() {
     let rig = Rig::new(Kind::Processes, 42, &spec(vec![run("echo > ready; sleep 600")]));
     let mut running = rig.begin(false);
     rig.appears("workspace/ready").await;

@@ -3,7 +3,7 @@
 use attempt::report::{ReportOutcome, report};
 use attempt::work::{Clearance, StartRefused};
 use cluster_state::Deadline;
-use domain::{AttemptId, Fence, JobState, Mark};
+use domain::{AttemptId, Capability, Fence, JobState, Mark};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use state_machine::{AttemptReport, Progress};
@@ -62,12 +62,21 @@ impl ClusterClearance {
     /// The leader takes a lock away only while the node has no lease. So an attempt still has its lock if one lease has
     /// lasted from before the commit until now. Otherwise the commit is repeated.
     async fn commit_mark(&self, what: Progress) -> Result<(), StartRefused> {
-        while !self.is_marked() {
+        if !self.are_marks_agreed() {
+            // When the cluster agrees on marks, it gives a running job one from the forecast.
+            self.commit(Progress::Started { at: clock::now() }).await?;
+        }
+
+        while self.are_marks_agreed() && !self.is_marked() {
             let lease_end = self.wait_for_lease().await;
             self.commit(what.clone()).await?;
             self.take_deadline_of_mark(lease_end);
         }
         Ok(())
+    }
+
+    fn are_marks_agreed(&self) -> bool {
+        self.context.replica.state().release.has(Capability::Marks)
     }
 
     fn is_marked(&self) -> bool {

@@ -37,8 +37,8 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 /// node, where the job waits for the slot.
 const SLOW_CLEANUP: Duration = Duration::from_secs(1);
 
-/// Stands for [`Deadline::Never`]. No job's time limit is that long.
-const FAR_FUTURE: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Stands for [`Deadline::Never`], and moves on with each lease. It ends the containers of a node that never comes back.
+const FAR_FUTURE: Duration = Duration::from_secs(24 * 3600);
 
 /// State shared by all actors and tasks of this module.
 #[derive(Clone)]

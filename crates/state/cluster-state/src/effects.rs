@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use domain::{
-    Action, Condition, Effects, Event, EventKind, GroupSpec, Job, JobDecision, JobForm, JobId, JobSpec,
-    NewJob, NewRun, SpecBytes, StepSpec, UndecidedSpec, limits,
+    Action, Capability, Concurrency, Condition, Effects, Event, EventKind, GroupSpec, Job, JobDecision,
+    JobForm, JobId, JobSpec, NewJob, NewRun, SpecBytes, StepSpec, UndecidedSpec, limits,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -118,6 +118,7 @@ impl ClusterState {
     /// Sets the [`Effects`] of the jobs that an undecided job becomes.
     pub fn mark_decided_effects(&self, id: JobId, decision: &mut JobDecision) {
         let JobDecision::Become { jobs, specs } = decision else { return };
+        self.keep_groups_readable(None, jobs);
         let Some(run) = self.runs.get(&id.run) else {
             return;
         };
@@ -128,6 +129,18 @@ impl ClusterState {
         let is_name_explained = self.jobs_of(id.run).any(is_other_job);
         let workflow = if is_name_explained { String::new() } else { format!("{} {}", run.name, run.path) };
         mark_effects(&run.event, &workflow, jobs, specs);
+    }
+
+    /// Leaves out of new concurrency groups what a peer of release 0.6 cannot read.
+    pub(crate) fn keep_groups_readable<'a>(
+        &self,
+        of_run: Option<&'a mut Concurrency>,
+        jobs: &'a mut [NewJob],
+    ) {
+        if !self.release.has(Capability::Marks) {
+            let groups = jobs.iter_mut().filter_map(|job| job.concurrency.as_mut()).chain(of_run);
+            groups.for_each(|group| *group.may_cancel = false);
+        }
     }
 
     /// Returns whether a job that is ready comes after one that has run with effects.

@@ -28,6 +28,12 @@ impl JobView {
         self.mark_of(id).is_some()
     }
 
+    /// Returns whether the cluster has marked the job's attempt without its node's request.
+    #[must_use]
+    pub fn is_marked_by_forecast(&self, id: JobId) -> bool {
+        self.mark_of(id).is_some_and(|mark| mark.cause == MarkCause::Unreported)
+    }
+
     /// Returns why a job's own settings mark it at its first step.
     #[must_use]
     pub fn cause_in_settings(&self, id: JobId) -> Option<MarkCause> {
@@ -82,6 +88,12 @@ impl ClusterState {
     #[must_use]
     pub fn deadline_of(&self, id: JobId, is_marked: bool) -> Deadline {
         let Some(job) = self.jobs.get(&id) else { return Deadline::Lease };
+        if !self.release.has(Capability::Marks) {
+            // The leader may be of release 0.6, which expects this.
+            return if self.seems_safe_to_run_twice(id) { Deadline::SafeJobTime } else { Deadline::Lease };
+        }
+
+        let is_marked = is_marked || self.is_marked_by_forecast(id);
         if self.is_only_peer(job.node) && !is_lifted(Rule::OnlyPeerKeepsJobs) {
             Deadline::Never
         } else if is_marked && self.has_lock(id) {

@@ -151,7 +151,8 @@ impl OverrunView {
 pub struct MarkView {
     /// Index of the first such step, from 0.
     pub step: u16,
-    /// Why it can: `secret`, `writing_token`, `identity_token`, `environment`, `concurrency`, `words` or `unreported`.
+    /// Why it can: `secret`, `writing_token`, `identity_token`, `environment`, `concurrency`, `words`, `service` or
+    /// `unreported`.
     pub cause: String,
     /// The same, for people.
     pub text: String,

@@ -45,6 +45,7 @@ pub fn read(
     MarkRules {
         spec: Arc::clone(spec),
         from_start: state.cause_in_settings(job).or_else(of_name),
+        has_acting_service: false,
         has_identity: false,
         secrets,
         token,

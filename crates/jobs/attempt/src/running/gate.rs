@@ -42,15 +42,15 @@ impl StepGate {
         };
         let Some(order) = driver.unsent_order() else { return false };
         let step = order.step;
+        let mark_cause = running.inputs.mark_rules.cause_for(order).filter(|_| !driver.is_replaced(order));
+        if mark_cause.is_none() && self.recorded == Recorded::Start {
+            return false;
+        }
         if !self.request.is_empty() {
             self.explain_long_wait(running, step).await;
             return true;
         }
 
-        let mark_cause = running.inputs.mark_rules.cause_for(order).filter(|_| !driver.is_replaced(order));
-        if mark_cause.is_none() && self.recorded == Recorded::Start {
-            return false;
-        }
         // A step that will never run must not be recorded as begun.
         let will_run = cause.is_none() || cause == Some(&StopCause::Cancelled) && order.stopping;
         if will_run {

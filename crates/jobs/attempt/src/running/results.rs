@@ -64,7 +64,10 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
         details.rebuild = materials::rebuild_id(&running);
         *details.resources = super::resource_use::collect(&running, was_oom_killed).await;
         *details.layers = *running.layer_use.lock();
-        if let Some(containers) = running.machine.containers().filter(|_| outcome == Outcome::Lost) {
+        let is_readable = running.node.replica.view().release().has(domain::Capability::ReclaimedMemory);
+        if let Some(containers) =
+            running.machine.containers().filter(|_| outcome == Outcome::Lost && is_readable)
+        {
             *details.reclaimed_memory_mib = containers.reclaimed_memory_mib().unwrap_or(0);
         }
         if let Some(record) = network.record {

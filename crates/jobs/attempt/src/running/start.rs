@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use domain::{JobState, Outcome, StepResult};
+use domain::{JobState, Mark, MarkCause, Outcome, StepResult};
 use tokio::time::Instant;
 use traced::blocking;
 
@@ -62,9 +62,21 @@ pub(super) async fn start_machine(
     let guard_result = running.unless_ended(running.network.wait_for_guard()).await?;
     running.network.begin(guard_result, &mut running.log).await?;
 
+    if running.inputs.mark_rules.has_acting_service {
+        mark_for_service(running).await?;
+    }
+
     running.start_requested = true;
     prepared.start(running, paused_for).await?;
     Ok(MachineState::Running)
+}
+
+async fn mark_for_service(running: &RunningAttempt) -> Result<(), AttemptError> {
+    let mark = Mark { step: 0, step_name: String::new(), cause: MarkCause::Service, at: clock::now() };
+    running.unless_ended(running.task.start.mark(mark)).await?.map_err(AttemptError::node)?;
+
+    let written = running.permits.write_now().await;
+    written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
 fn has_started(running: &RunningAttempt) -> bool {

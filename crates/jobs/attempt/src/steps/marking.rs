@@ -19,6 +19,8 @@ pub struct MarkRules {
     pub spec: Arc<JobSpec>,
     /// Marks the job at its first step, whatever that is.
     pub from_start: Option<MarkCause>,
+    /// Whether a service gets a credential. The mark must then precede the containers' start.
+    pub has_acting_service: bool,
     /// Marks the first step that runs a program, since each gets the variables with which it can ask.
     pub has_identity: bool,
     /// The `secrets` context, without the job's token.
@@ -90,20 +92,25 @@ impl MarkRules {
         self.credential_among(texts, reads)
     }
 
-    /// Marks the job at its first step if an evaluated container gets a credential, because the containers already run by
-    /// then. Only the node uses their logins for registries.
+    /// Looks for credentials in the evaluated containers. Only the node uses their logins for registries.
     pub fn add_containers(&mut self, own: &Container, services: &[Service]) {
+        let of_services = self.credential_of(services.iter().map(|service| &service.container));
+        self.has_acting_service = of_services.is_some();
+        self.from_start = self.from_start.or(of_services).or(self.credential_of([own]));
+    }
+
+    fn credential_of<'a>(&self, containers: impl IntoIterator<Item = &'a Container>) -> Option<MarkCause> {
         let mut texts = Vec::new();
-        for container in services.iter().map(|service| &service.container).chain([own]) {
+        for container in containers {
             texts.extend(container.env.iter().map(|(_, value)| value.as_str()));
             texts.extend([&container.options, &container.entrypoint, &container.command].map(String::as_str));
         }
 
         // Most jobs give their containers nothing, and need no copy of their specification.
-        if texts.iter().any(|text| !text.is_empty()) {
-            let reads = || ContextReads::from_job(&self.without_steps_and_logins());
-            self.from_start = self.from_start.or(self.credential_among(&texts, reads));
+        if texts.iter().all(|text| text.is_empty()) {
+            return None;
         }
+        self.credential_among(&texts, || ContextReads::from_job(&self.without_steps_and_logins()))
     }
 
     fn without_steps_and_logins(&self) -> JobSpec {

@@ -38,6 +38,7 @@ impl ClusterState {
     pub fn estimate_runs(&self, repo: RepoId, event: &Event, runs: &mut [NewRun]) {
         let mut times = Vec::new();
         for run in runs.iter_mut() {
+            self.keep_groups_readable(run.concurrency.as_mut(), &mut run.jobs);
             let earlier = EarlierJobs::before(self, run.id, Some(repo), &run.path);
             self.estimate_paths(run, &earlier);
             times.push(job_seconds(run, &earlier));

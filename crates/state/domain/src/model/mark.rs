@@ -27,8 +27,11 @@ pub enum MarkCause {
     Group,
     /// A word such as "deploy", in a name or a command.
     Words,
-    /// A node of release 0.6 has started the attempt. It does not report marks, so the job's definition decides.
+    /// The attempt has started on a worker or in a cluster of release 0.6. Those record no marks, so the job's definition
+    /// decides.
     Unreported,
+    /// A service gets a credential, and starts before the first step.
+    Service,
 }
 
 impl MarkCause {
@@ -43,6 +46,7 @@ impl MarkCause {
             Self::Group => "concurrency",
             Self::Words => "words",
             Self::Unreported => "unreported",
+            Self::Service => "service",
         }
     }
 
@@ -54,7 +58,8 @@ impl MarkCause {
             Self::Environment => "with an environment",
             Self::Group => "in a concurrency group that queues",
             Self::Words => "and a name or command says that the job deploys or publishes",
-            Self::Unreported => "on a node of release 0.6, which does not say when a step gets a secret",
+            Self::Unreported => "and may have had a credential, which release 0.6 does not record",
+            Self::Service => "or was about to, after a service had started with a credential",
         }
     }
 }

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::{ClusterState, Unavailability, UnavailableNodes};
-use domain::{AttemptId, BootId, Fence, Job, JobId, Node, NodeId, Outcome, Timestamp};
+use domain::{AttemptId, BootId, Capability, Fence, Job, JobId, Node, NodeId, Outcome, Timestamp};
 use state_machine::{AbandonAttempts, Effect, EndReservation};
 
 use crate::Plan;
@@ -200,7 +200,7 @@ impl LeaseTable {
         let is_silent = |lease: &Lease| !lease.is_given_up && self.silent_for(lease, now) >= patience.least;
         let silent =
             Vec::from_iter(self.leases.iter().filter(|(_, lease)| is_silent(lease)).map(|(id, _)| *id));
-        if silent.is_empty() {
+        if silent.is_empty() || !state.release.has(Capability::Marks) {
             return Vec::new();
         }
 

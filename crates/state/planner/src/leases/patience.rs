@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cluster_state::{ClusterState, Deadline};
-use domain::{DeliveryState, Job, JobId, JobState, NodeId, Outcome, Timestamp};
+use domain::{Capability, DeliveryState, Job, JobId, JobState, NodeId, Outcome, Timestamp};
 
 /// The leader waits for a job for the time that it has run, divided by this number.
 const WORK_DIVISOR: u32 = 10;
@@ -84,7 +84,10 @@ impl Patience {
         let is_worth_waiting_for = |(id, job): (JobId, &Job)| {
             !ends_with_lease(state, id) && node.silent_for < self.for_job(node, id, job)
         };
-        !is_expanding(state, node.id) && jobs().any(is_worth_waiting_for)
+        // Until the cluster has agreed on marks, only the loss of the node can end a job.
+        let must_end_a_job =
+            !state.release.has(Capability::Marks) && jobs().any(|(id, _)| ends_with_lease(state, id));
+        !must_end_a_job && !is_expanding(state, node.id) && jobs().any(is_worth_waiting_for)
     }
 
     fn may_be_looking_for_leader(self, node: &SilentNode<'_>) -> bool {
@@ -137,7 +140,8 @@ impl Patience {
 }
 
 fn ends_with_lease(state: &ClusterState, id: JobId) -> bool {
-    state.is_marked(id) && (state.must_stop(id) || state.deadline_of(id, true) == Deadline::Lease)
+    let is_marked = state.is_marked(id);
+    is_marked && state.must_stop(id) || state.deadline_of(id, is_marked) == Deadline::Lease
 }
 
 fn is_expanding(state: &ClusterState, node: NodeId) -> bool {
