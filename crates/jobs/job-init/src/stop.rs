@@ -12,11 +12,18 @@ pub const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// How long to repeat KILL for the programs that were being started meanwhile.
 const KILL_MS: u64 = 1000;
 
-/// Returns as soon as all programs have ended. Fails if some are left because the system refuses signals.
+/// Returns as soon as all programs have ended. Fails if the system refuses to kill the first one.
 pub fn stop_programs(mut tree: ProcessTree, shared: &SharedState, grace_ms: u64) -> io::Result<()> {
     tree.interrupt();
     // A limit of 0 would mean no limit.
-    if wait_for_end(&mut tree, shared, shared.deadline_after(grace_ms.max(1))) {
+    let late = shared.deadline_after((grace_ms - grace_ms / 5).max(1));
+    let end = shared.deadline_after(grace_ms.max(1));
+    if wait_for_end(&mut tree, shared, late) {
+        return Ok(());
+    }
+
+    tree.hurry();
+    if wait_for_end(&mut tree, shared, end) {
         return Ok(());
     }
 

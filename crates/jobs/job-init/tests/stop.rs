@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 
 use job_protocol::stopping::{REFUSED_AT_CANCEL_EXIT_CODE, REFUSED_AT_TIMEOUT_EXIT_CODE};
+use job_protocol::trace;
 use job_protocol::wire::{Order, Outcome, Work};
 
 use crate::run::{Bench, finish, last, order, outcomes, run, sh, stdout};
@@ -42,6 +43,8 @@ fn tool_gets_one_signal_and_its_time_wherever_it_runs() {
         "(env -i sh tool &); sleep 600",
         "timeout 600 sh tool; true",
         "setsid bash --norc -ic 'sh tool; true' 2>/dev/null",
+        "sh tool | cat; echo next",
+        "sh tool | tee log | (cat; echo next)",
         // This shell passes the signal on, as npm does.
         "sh tool & trap 'kill $!; wait' TERM; wait",
     ];
@@ -56,6 +59,36 @@ fn tool_gets_one_signal_and_its_time_wherever_it_runs() {
     std::thread::scope(|scope| {
         scripts.into_iter().for_each(|script| drop(scope.spawn(move || stop(script))))
     });
+}
+
+#[test]
+fn script_that_reads_a_tool_outlives_it_and_runs_nothing_more() {
+    let tool = "trap 'sleep 0.1; echo stopping; rm lock; exit' TERM; (touch lock; exec sleep 600) & wait";
+    let (bench, mut child) = start(last(&format!("out=$({tool}); touch next")), LONG_GRACE_MS);
+    let exists = |name: &str| bench.dir.path().join(name).exists();
+    bench.until(&mut child, |_| exists("lock"));
+
+    bench.say("cancel\n");
+    child.wait().unwrap();
+
+    assert!(!exists("lock") && !exists("next"));
+    assert_eq!(outcomes(&bench.frames()), [Outcome::Cancelled]);
+}
+
+#[test]
+fn traced_tool_gets_its_time() {
+    let script = format!(
+        "touch {}; {} trace . . sh -c 'sh tool; true'",
+        trace::FILE,
+        env!("CARGO_BIN_EXE_troupe-init")
+    );
+    let (bench, mut child) = start(last(&script), LONG_GRACE_MS);
+    bench.until(&mut child, |frames| stdout(frames) == b"locked\n");
+
+    bench.say("cancel\n");
+    child.wait().unwrap();
+
+    assert_eq!(output(&bench), "locked\nunlocked\n");
 }
 
 #[test]

@@ -148,7 +148,7 @@ pub(super) async fn run(
     let started = if is_pulled { source.with_repull(start).await } else { start().await };
     let (id, output) = started?;
     copy_output(stop.output.insert(output), &ctx.output).await;
-    stop.output = None;
+    stop.output = Some(futures::stream::empty().boxed());
     let exit = executor.engine.wait(&id).await?;
     if exit.oom_killed {
         ctx.output.write_line(&JobSize { memory_option: None, ..ctx.size }.out_of_memory_message()).await;
@@ -365,7 +365,7 @@ struct StopGuard<'a> {
     ctx: &'a StepContext,
     /// None once the container no longer needs to be stopped.
     part: Option<ContainerRole>,
-    /// Set while the container's output is being copied.
+    /// What is left of the container's output. None until the engine has answered the start.
     output: Option<Bytestream>,
 }
 
@@ -375,7 +375,7 @@ impl Drop for StopGuard<'_> {
         let executor = Arc::clone(self.executor);
         let owner = (self.ctx.attempt, self.ctx.fence);
         let tracker = self.ctx.write_guard.task_tracker().clone();
-        let output = self.output.take().unwrap_or_else(|| futures::stream::empty().boxed());
+        let output = self.output.take();
         let log = self.ctx.output.clone();
         let task = async move {
             let all = executor.engine.list().await.unwrap_or_default();
@@ -394,9 +394,13 @@ impl Drop for StopGuard<'_> {
 async fn stop_and_remove(
     executor: &ContainerExecutor,
     id: &ContainerId,
-    mut output: Bytestream,
+    output: Option<Bytestream>,
     log: &OutputSender,
 ) {
+    // A container runs before the engine has answered its start.
+    let output = output.or_else(|| executor.engine.sidecars()?.follow_output(id).ok());
+    let mut output = output.unwrap_or_else(|| futures::stream::empty().boxed());
+
     let grace = executor.node.options.grace;
     let copying = tokio::time::timeout(grace + LAST_OUTPUT_TIMEOUT, copy_output(&mut output, log));
     let (stopped, _in_time) = tokio::join!(executor.engine.stop(id, grace), copying);

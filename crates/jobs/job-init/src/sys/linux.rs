@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use libc::{O_NONBLOCK, SIGHUP, SIGINT, SIGPWR, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, sighandler_t};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -26,6 +26,23 @@ pub fn cancel_on_sigterm(control: File) {
     CONTROL.get_or_init(|| control);
     // SAFETY: the handler does nothing that is not async-signal-safe.
     unsafe { libc::signal(SIGTERM, on_term as *const () as sighandler_t) };
+}
+
+static HAS_GOT_TERM: AtomicBool = AtomicBool::new(false);
+
+extern "C" fn note_term(_: i32) {
+    HAS_GOT_TERM.store(true, Ordering::SeqCst);
+}
+
+/// Makes this process outlive SIGTERM. Children get the default action back on exec.
+pub fn outlive_sigterm() {
+    // SAFETY: the handler does nothing that is not async-signal-safe.
+    unsafe { libc::signal(SIGTERM, note_term as *const () as sighandler_t) };
+}
+
+/// Returns whether SIGTERM has arrived since [`outlive_sigterm`].
+pub fn has_got_sigterm() -> bool {
+    HAS_GOT_TERM.load(Ordering::SeqCst)
 }
 
 /// The process id of the command run by `troupe-init guard`. Until it is known: `STARTING`, or the negated number of a

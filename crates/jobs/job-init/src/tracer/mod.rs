@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use job_protocol::trace::{self, Access};
 
+use crate::sys;
 use crate::sys::ptrace::{self, Stop, Until};
 
 /// How long the other processes of a step may take to end after its first one.
@@ -40,6 +41,9 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<i32> {
     let (Some(control), Some(workspace)) = (args.next().map(PathBuf::from), args.next()) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "expected CONTROL and WORKSPACE"));
     };
+    // The end of the tracer would kill the programs of a cancelled step in their grace period.
+    sys::outlive_sigterm();
+
     let mut args = args.peekable();
     let attaches = args.next_if_eq(with_sudo::ATTACH).is_some();
     if !attaches && with_sudo::is_needed() {
@@ -83,7 +87,7 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
         match (ptrace::next_stop(end.is_none())?, end) {
             (Stop::NoneLeft, _) => return Ok(end.map_or(1, |(code, _)| code)),
             // The kernel kills the remaining processes when the tracer ends.
-            (_, Some((code, at))) if at.elapsed() > EXIT_TIMEOUT => {
+            (_, Some((code, at))) if at.elapsed() > EXIT_TIMEOUT && !sys::has_got_sigterm() => {
                 return recorder.write(Access::LeftRunning, PathBuf::new()).map(|()| code);
             }
             (Stop::NotYet, _) => thread::park_timeout(EXIT_POLL_INTERVAL),

@@ -1,6 +1,7 @@
 //! What Linux, macOS and FreeBSD have in common.
 
 mod processes;
+mod readers;
 mod session;
 mod tree;
 

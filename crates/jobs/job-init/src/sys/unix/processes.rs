@@ -99,11 +99,21 @@ pub(super) fn send_signal(signal: Signal, processes: &BTreeSet<u32>) -> io::Resu
     result
 }
 
-/// The job has used sudo, so this process may too. Many images have `kill` only as a command of the shell.
+/// The job has used sudo, so this process may too. Many images have `kill` only as a command of the shell, and the
+/// rules of sudo may allow only the program.
 fn send_signal_as_root(signal: Signal, processes: &[String]) -> bool {
-    let script = format!("kill -{} {}", signal.as_raw(), processes.join(" "));
+    let signal = format!("-{}", signal.as_raw());
+    let mut kill = vec!["kill", &signal];
+    kill.extend(processes.iter().map(String::as_str));
+
+    // If one process has ended meanwhile, the others must not get the signal again.
+    let script = format!("{}; true", kill.join(" "));
+    run_as_root(&["sh", "-c", &script]) || run_as_root(&kill)
+}
+
+fn run_as_root(command: &[&str]) -> bool {
     let mut sudo = Command::new("sudo");
-    sudo.args(["-n", "sh", "-c", &script]).stdin(Stdio::null()).stderr(Stdio::null());
+    sudo.arg("-n").args(command).stdin(Stdio::null()).stderr(Stdio::null());
     sudo.status().is_ok_and(|status| status.success())
 }
 

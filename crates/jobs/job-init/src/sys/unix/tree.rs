@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::process::Command;
 
-use rustix::process::{Signal, test_kill_process};
+use rustix::io::Errno;
+use rustix::process::{Signal, kill_process, test_kill_process};
 
 use super::processes::{Process, all_processes, send_signal, with_descendants};
+use super::readers::{Reader, delay_readers};
 use super::{ProcessGroup, to_pid};
 
 const MARK_VARIABLE: &str = "RUNNER_STEP_TRACKING_ID";
@@ -21,6 +23,8 @@ pub struct ProcessTree {
     mark: String,
     /// Those of the last search. They are not found otherwise once their parent has ended.
     known: BTreeSet<u32>,
+    /// Those that have yet to take their TERM.
+    readers: Vec<Reader>,
 }
 
 /// The init's own id sets apart the jobs that share a machine.
@@ -35,7 +39,8 @@ impl ProcessTree {
     }
 
     pub fn new(group: ProcessGroup, order: u32) -> Self {
-        Self { group, mark: format!("{MARK_VARIABLE}={}", mark_value(order)), known: BTreeSet::new() }
+        let mark = format!("{MARK_VARIABLE}={}", mark_value(order));
+        Self { group, mark, known: BTreeSet::new(), readers: Vec::new() }
     }
 
     fn is_in_group(&self, process: &Process) -> bool {
@@ -60,38 +65,70 @@ impl ProcessTree {
     pub fn interrupt(&mut self) {
         let Ok(found) = self.search() else { return self.group.signal(Signal::TERM) };
 
+        self.readers = delay_readers(&found);
+        let filters = self.readers.iter().filter(|one| one.gets_term_later());
+        let filters = BTreeSet::from_iter(filters.map(|one| one.id));
         // sudo passes the signal on to its command, which only root could keep from getting it twice. So sudo gets none.
-        let is_relay = |one: &Process| one.is_sudo && found.iter().any(|other| other.parent == one.id);
+        let relays =
+            found.iter().filter(|one| one.is_sudo && found.iter().any(|other| other.parent == one.id));
+        let relays = BTreeSet::from_iter(relays.map(|one| one.id));
+        let spared = &filters | &relays;
+
         // A signal for the group also reaches the children that were started since the search.
-        let signals_group = !found.iter().any(is_relay);
+        let signals_group = spared.is_empty();
         let is_reached = |one: &Process| {
             signals_group && self.is_in_group(one) && to_pid(one.id).and_then(test_kill_process).is_ok()
         };
-        let others = found.iter().filter(|one| !is_relay(one) && !is_reached(one));
+        let others = found.iter().filter(|one| !spared.contains(&one.id) && !is_reached(one));
         let others = BTreeSet::from_iter(others.map(|one| one.id));
 
         with_merged_signals(&relay_levels(&found), || {
             if signals_group {
                 self.group.signal(Signal::TERM);
             }
-            // A refusal counts only if the program is still there for `kill`.
-            let _refused = send_signal(Signal::TERM, &others);
+            // The rules of sudo may allow only the step's own command. A refusal counts only for `kill`.
+            let _refused = send_signal(Signal::TERM, &others).or_else(|_| send_signal(Signal::TERM, &relays));
         });
     }
 
-    /// Returns false if that is unknown.
-    pub fn has_ended(&mut self) -> bool {
-        // One search can miss the child of a process that ends meanwhile.
-        (0..2).all(|_| self.search().is_ok_and(|found| found.is_empty()))
+    /// Stops waiting for writers, so that the readers with a handler get some time for it.
+    pub fn hurry(&mut self) {
+        release(self.readers.extract_if(.., |one| one.handles_term).collect());
     }
 
-    /// Fails if the system refuses the signal for one of the programs.
+    /// Returns false if that is unknown. Also ends the readers that nobody needs any more.
+    pub fn has_ended(&mut self) -> bool {
+        let Ok(found) = self.search() else { return false };
+        release(self.readers.extract_if(.., |one| one.is_done(&self.known)).collect());
+
+        // One search can miss the child of a process that ends meanwhile.
+        found.is_empty() && self.search().is_ok_and(|found| found.is_empty())
+    }
+
+    /// Fails if the system refuses the signal for the step's first process. The job can go on without the end of others,
+    /// such as a command of sudo.
     pub fn kill(&mut self) -> io::Result<()> {
         let searched = self.search();
         self.group.kill();
+        let _refused = searched.and_then(|_| send_signal(Signal::KILL, &self.known));
+        self.readers.clear();
 
-        searched.map_or(Ok(()), |_| send_signal(Signal::KILL, &self.known))
+        let leader = self.group.0;
+        match self
+            .known
+            .contains(&leader)
+            .then(|| to_pid(leader).and_then(|id| kill_process(id, Signal::KILL)))
+        {
+            None | Some(Ok(()) | Err(Errno::SRCH)) => Ok(()),
+            Some(Err(refusal)) => Err(refusal.into()),
+        }
     }
+}
+
+/// Lets the readers take their TERM.
+fn release(readers: Vec<Reader>) {
+    let filters = readers.iter().filter(|one| one.gets_term_later()).map(|one| one.id);
+    let _refused = send_signal(Signal::TERM, &filters.collect());
 }
 
 /// Returns the processes that handle TERM below others that do, grouped by the number of those others, from 1 up.

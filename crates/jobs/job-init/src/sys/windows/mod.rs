@@ -123,6 +123,9 @@ impl ProcessTree {
         drop((&self.0.0.signals).write_all(&[0]));
     }
 
+    /// All programs get Ctrl-C at once.
+    pub fn hurry(&mut self) {}
+
     /// Returns false if that is unknown.
     pub fn has_ended(&mut self) -> bool {
         self.0.0.job.count_processes().is_ok_and(|count| count == 0)
