@@ -10,8 +10,8 @@ use super::Error;
 pub struct MemoryReading {
     /// What the attempt uses, without cached files.
     pub bytes: u64,
-    /// The kernel has killed one of its processes, although it has never reached its own limit. So the machine, or a
-    /// control group above the attempt, has run out of memory. False if the node cannot see that.
+    /// The kernel has killed one of its processes since the last reading, although it has never reached its own limit.
+    /// So the machine, or a control group above the attempt, has run out of memory. False if the node cannot see that.
     pub was_killed_below_limit: bool,
 }
 

@@ -10,11 +10,13 @@ use tokio::time::Instant;
 
 /// After this wait, a trial is due.
 const DOUBT_AFTER: Duration = Duration::from_secs(5);
-/// After this wait without the start of any container, the engine is at fault. A loaded machine needs some seconds
-/// even for the trial.
+/// After this wait for a query or a start, without the start of any container, the engine is at fault. A loaded
+/// machine needs some seconds even for the trial.
 const FAULT_AFTER: Duration = Duration::from_secs(18);
 /// One start may not take longer, even if others succeed. Its node is then unfit before the request times out.
 const LONGEST_START: Duration = Duration::from_secs(90);
+/// Takes the place of `FAULT_AFTER` for a creation. With overlay2 it waits for all writes to the disk, also those of jobs (moby#47630).
+const SLOW_CREATION_FAULT_AFTER: Duration = LONGEST_START;
 
 /// The evidence that an engine starts no containers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,12 +27,18 @@ pub enum StartFault {
     TrialFailed(String),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RequestKind {
     /// A question that precedes a start, and that Docker may pass on to containerd.
     Query,
     Creation,
     Start,
+}
+
+impl RequestKind {
+    fn fault_after(self) -> Duration {
+        if self == Self::Creation { SLOW_CREATION_FAULT_AFTER } else { FAULT_AFTER }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +61,8 @@ pub(crate) struct StartLedger {
     open: BTreeMap<RequestId, (RequestKind, Instant)>,
     requests_sent: u64,
     last_start: Option<Instant>,
-    /// When the first request was sent that has come to nothing since the last start.
-    unresolved_since: Option<Instant>,
+    /// When the first request of each kind was sent that has come to nothing since the last start.
+    unresolved: BTreeMap<RequestKind, Instant>,
     trial_failure: Option<String>,
 }
 
@@ -75,7 +83,8 @@ impl StartLedger {
             RequestEnd::Failed | RequestEnd::Abandoned => now - sent >= DOUBT_AFTER,
         };
         if raises_doubt {
-            self.unresolved_since = Some(self.unresolved_since.map_or(sent, |earlier| earlier.min(sent)));
+            let first = self.unresolved.entry(kind).or_insert(sent);
+            *first = sent.min(*first);
         }
 
         if kind == RequestKind::Start && end == RequestEnd::Succeeded {
@@ -89,12 +98,12 @@ impl StartLedger {
     }
 
     pub(crate) fn forget_failures(&mut self) {
-        self.unresolved_since = None;
+        self.unresolved.clear();
         self.trial_failure = None;
     }
 
     pub(crate) fn needs_trial(&self, now: Instant) -> bool {
-        self.trial_failure.is_some() || self.time_without_start(now) >= DOUBT_AFTER
+        self.trial_failure.is_some() || self.waits(now).any(|(_, waited)| waited >= DOUBT_AFTER)
     }
 
     pub(crate) fn check(&self, now: Instant) -> Result<(), StartFault> {
@@ -102,8 +111,8 @@ impl StartLedger {
             return Err(StartFault::TrialFailed(why.clone()));
         }
 
-        let waited = self.time_without_start(now);
-        if waited >= FAULT_AFTER {
+        let overdue = self.waits(now).filter(|(kind, waited)| *waited >= kind.fault_after());
+        if let Some(waited) = overdue.map(|(_, waited)| waited).max() {
             return Err(StartFault::Unanswered(waited));
         }
 
@@ -114,12 +123,13 @@ impl StartLedger {
         }
     }
 
-    /// Returns for how long the node has waited for the engine, during which no container has started.
-    fn time_without_start(&self, now: Instant) -> Duration {
-        let first_sent = self.open.values().map(|(_, sent)| *sent).chain(self.unresolved_since).min();
-        let Some(first_sent) = first_sent else { return Duration::ZERO };
+    /// Returns for how long the node has waited for each request, during which no container has started.
+    fn waits(&self, now: Instant) -> impl Iterator<Item = (RequestKind, Duration)> {
+        let unresolved = self.unresolved.iter().map(|(kind, sent)| (*kind, *sent));
+        let requests = self.open.values().copied().chain(unresolved);
 
-        now - self.last_start.map_or(first_sent, |started| started.max(first_sent))
+        requests
+            .map(move |(kind, sent)| (kind, now - self.last_start.map_or(sent, |started| started.max(sent))))
     }
 }
 
@@ -142,19 +152,19 @@ mod tests {
 
     #[test]
     fn unanswered_request_is_a_fault_until_a_container_starts() {
-        for kind in [Query, Creation, Start] {
+        for (kind, limit) in [(Query, 18), (Creation, 90), (Start, 18)] {
             let at = clock();
             let mut ledger = StartLedger::default();
             let request = ledger.begin(kind, at(0));
             assert!(!ledger.needs_trial(at(4)) && ledger.needs_trial(at(5)));
-            assert_eq!(ledger.check(at(17)), Ok(()));
-            assert_eq!(ledger.check(at(18)), Err(StartFault::Unanswered(FAULT_AFTER)));
+            assert_eq!(ledger.check(at(limit - 1)), Ok(()));
+            assert_eq!(ledger.check(at(limit)), Err(StartFault::Unanswered(Duration::from_secs(limit))));
 
-            ledger.end(request, Abandoned, at(40));
-            answer(&mut ledger, Creation, Succeeded, at(41));
-            assert!(ledger.check(at(42)).is_err() && ledger.needs_trial(at(42)), "{kind:?}");
+            ledger.end(request, Abandoned, at(100));
+            answer(&mut ledger, Creation, Succeeded, at(101));
+            assert!(ledger.check(at(102)).is_err() && ledger.needs_trial(at(102)), "{kind:?}");
 
-            answer(&mut ledger, Start, Succeeded, at(43));
+            answer(&mut ledger, Start, Succeeded, at(103));
             assert!(ledger.check(at(999)).is_ok() && !ledger.needs_trial(at(999)), "{kind:?}");
         }
     }

@@ -118,21 +118,34 @@ impl Account {
     async fn watch(self, may_have_sidecars: bool) {
         let Some(memory) = self.executor.engine.memory() else { return };
         let mut readings = memory.measure(self.attempt, may_have_sidecars);
-        let mut peak = 0;
+        let mut last_used = 0;
+        let mut must_stop = false;
 
         while let Some(MemoryReading { bytes, was_killed_below_limit }) = readings.next().await {
             let used = bytes / MIB;
-            peak = used.max(peak);
+            // A kill frees memory, so the reading before it counts too.
+            let recent = used.max(std::mem::replace(&mut last_used, used));
 
-            // The kernel was faster than this guard.
-            if was_killed_below_limit && self.is_borrowing(peak) {
-                self.verdict.get_or_init(|| self.judge(Overdraft::AboveShare, peak));
+            let verdict = match self.record(used) {
+                Some(overdraft) => Some(self.judge(overdraft, used)),
+                // The kernel was faster than this guard.
+                None if was_killed_below_limit && self.is_borrowing(recent) => {
+                    Some(self.judge(Overdraft::AboveShare, recent))
+                }
+                None => None,
+            };
+            if let Some(verdict) = verdict {
+                self.verdict.get_or_init(|| verdict);
+                must_stop = true;
             }
 
-            let Some(overdraft) = self.record(used) else { continue };
-            self.verdict.get_or_init(|| self.judge(overdraft, used));
-            if let Err(error) = self.stop_containers().await {
-                tracing::warn!(%error, "cannot stop an attempt that uses too much memory; retrying");
+            if must_stop {
+                match self.stop_containers().await {
+                    Ok(()) => must_stop = false,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot stop an attempt that uses too much memory; retrying");
+                    }
+                }
             }
         }
     }

@@ -22,17 +22,19 @@ pub(super) struct MemoryGauge {
     may_have_sidecars: bool,
     /// The statistics of a control group with the whole attempt. A node in a container sees none.
     file: Option<PathBuf>,
+    /// The count of the last reading. The kernel never lowers it.
+    kills: Option<u64>,
 }
 
 impl MemoryGauge {
     pub(super) fn new(attempt: AttemptId, may_have_sidecars: bool) -> Self {
-        Self { attempt, may_have_sidecars, file: None }
+        Self { attempt, may_have_sidecars, file: None, kills: None }
     }
 
     pub(super) async fn next_reading(&mut self, docker: &DockerEngine) -> MemoryReading {
         loop {
             tokio::time::sleep(if self.file.is_some() { KERNEL_INTERVAL } else { ENGINE_INTERVAL }).await;
-            if let Some(reading) = self.file.as_deref().and_then(read_group) {
+            if let Some(reading) = self.read_group() {
                 return reading;
             }
             self.file = None;
@@ -41,6 +43,16 @@ impl MemoryGauge {
                 Err(error) => tracing::debug!(%error, "cannot measure the memory of an attempt; retrying"),
             }
         }
+    }
+
+    fn read_group(&mut self) -> Option<MemoryReading> {
+        let statistics = self.file.as_deref()?;
+        let bytes = read_statistics(statistics)?;
+        let events = fs::read_to_string(statistics.with_file_name("memory.events")).unwrap_or_default();
+
+        let kills = kills_below_limit(&events);
+        let before = std::mem::replace(&mut self.kills, kills);
+        Some(MemoryReading { bytes, was_killed_below_limit: before.is_some() && kills > before })
     }
 
     /// Also looks for the file that makes further questions needless.
@@ -86,12 +98,6 @@ fn statistics_file(groups: &str, name: &str) -> Option<PathBuf> {
     Some(group.join("memory.stat"))
 }
 
-fn read_group(statistics: &Path) -> Option<MemoryReading> {
-    let bytes = read_statistics(statistics)?;
-    let read = |name: &str| fs::read_to_string(statistics.with_file_name(name)).ok();
-    Some(MemoryReading { bytes, was_killed_below_limit: was_killed_below_limit(read).unwrap_or(false) })
-}
-
 fn read_statistics(file: &Path) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
     used_bytes(|name| counter(&text, name))
@@ -101,21 +107,10 @@ fn counter(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// `read` returns a file of the control group. `oom_kill` counts the kills for any limit, also for the machine's.
-fn was_killed_below_limit(read: impl Fn(&str) -> Option<String>) -> Option<bool> {
-    // Version 2 counts in `oom` how often the group, or one below it, has failed at its own limit.
-    if let Some(events) = read("memory.events") {
-        return Some(counter(&events, "oom_kill")? > 0 && counter(&events, "oom")? == 0);
-    }
-
-    if counter(&read("memory.oom_control")?, "oom_kill")? == 0 {
-        return Some(false);
-    }
-
-    // Version 1 keeps only the peak, which may stay a little below a limit that a request has exceeded.
-    let bytes = |name: &str| read(name)?.trim().parse::<u64>().ok();
-    let peak = bytes("memory.max_usage_in_bytes")?.max(bytes("memory.memsw.max_usage_in_bytes").unwrap_or(0));
-    Some(peak < bytes("memory.limit_in_bytes")? / 100 * 95)
+/// Reads `memory.events`, which only version 2 has. `oom_kill` counts the kills for any limit, also for the machine's.
+/// `oom` counts how often the group, or one below it, has failed at its own limit.
+fn kills_below_limit(events: &str) -> Option<u64> {
+    counter(events, "oom_kill").filter(|_| counter(events, "oom") == Some(0))
 }
 
 async fn ask_statistics(engine: &Engine, id: &ContainerId) -> Result<u64, Error> {
@@ -144,23 +139,13 @@ mod tests {
 
     #[test]
     fn kill_for_the_machine_is_told_from_one_at_the_own_limit() {
-        let second = |events| vec![("memory.events", events)];
-        let first = |control, peak| {
-            let limit = ("memory.limit_in_bytes", "1000\n");
-            vec![("memory.oom_control", control), ("memory.max_usage_in_bytes", peak), limit]
-        };
-
-        for (files, expected) in [
-            (second("max 0\noom 0\noom_kill 1\n"), Some(true)),
-            (second("max 9\noom 1\noom_kill 1\n"), Some(false)),
-            (second("max 0\noom 0\noom_kill 0\n"), Some(false)),
-            (first("oom_kill_disable 0\noom_kill 1\n", "600\n"), Some(true)),
-            (first("oom_kill_disable 0\noom_kill 1\n", "998\n"), Some(false)),
-            (first("oom_kill_disable 0\noom_kill 0\n", "600\n"), Some(false)),
-            (Vec::new(), None),
+        for (events, expected) in [
+            ("max 0\noom 0\noom_kill 1\n", Some(1)),
+            ("max 9\noom 1\noom_kill 1\n", None),
+            ("max 0\noom 0\noom_kill 0\n", Some(0)),
+            ("", None),
         ] {
-            let read = |name: &str| files.iter().find(|file| file.0 == name).map(|file| file.1.to_owned());
-            assert_eq!(was_killed_below_limit(read), expected, "{files:?}");
+            assert_eq!(kills_below_limit(events), expected, "{events}");
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, HostConfig};
+use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig};
 use job_protocol::packet_wire::IDLE_SUBCOMMAND;
 use tokio::time::Instant;
 
@@ -17,6 +17,8 @@ use crate::Error;
 const ACTION: &str = "start an empty container";
 /// A request on a dead connection must not hold up the next trial.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Docker may be unable to remove a container, for example while its files are busy. Its name then stays taken.
+const SPARE_NAMES: u32 = 8;
 
 #[derive(Debug, thiserror::Error)]
 enum TrialError {
@@ -52,10 +54,10 @@ impl Engine {
 
     async fn run_trial(&self) -> Result<(), TrialError> {
         let _one_at_a_time = self.starts.trial.lock().await;
-        let name = format!("troupe-{}-trial", self.node);
 
-        let result = tokio::time::timeout(TRIAL_TIMEOUT, self.start_trial_container(&name)).await;
-        let result = result.unwrap_or(Err(TrialError::TimedOut));
+        // The ledger knows which request has waited, and how long that may take.
+        let trial = tokio::time::timeout(TRIAL_TIMEOUT, self.start_trial_container());
+        let (name, result) = trial.await.map_err(|_| TrialError::TimedOut)?;
         match &result {
             Ok(()) => {}
             // A proxy or a plug-in may forbid this container, and allow those of jobs. Only a job can show that.
@@ -71,10 +73,28 @@ impl Engine {
         result
     }
 
-    async fn start_trial_container(&self, name: &str) -> Result<(), TrialError> {
-        self.create_trial_container(name).await.map_err(TrialError::Creation)?;
+    /// Also returns the container's name.
+    async fn start_trial_container(&self) -> (String, Result<(), TrialError>) {
+        let name = self.free_trial_name().await;
+        if let Err(error) = self.create_trial_container(&name).await {
+            return (name, Err(TrialError::Creation(error)));
+        }
 
-        self.start_container(name).await.map_err(|error| TrialError::Start(start_error(ACTION, &error)))
+        let started = self.start_container(&name).await;
+        (name, started.map_err(|error| TrialError::Start(start_error(ACTION, &error))))
+    }
+
+    /// Removes what an earlier trial has left. If no name gets free, the creation reports why.
+    async fn free_trial_name(&self) -> String {
+        let usual = format!("troupe-{}-trial", self.node);
+        let spares = (1..=SPARE_NAMES).map(|number| format!("{usual}-{number}"));
+
+        for name in Vec::from_iter(std::iter::once(usual.clone()).chain(spares)) {
+            if self.remove_interrupted_helper(&name).await.is_ok() {
+                return name;
+            }
+        }
+        usual
     }
 
     /// The container has no input, so its init ends at once.
@@ -85,13 +105,14 @@ impl Engine {
             host_config: Some(HostConfig {
                 binds: Some(vec![bind(&self.init, INIT, "ro")?]),
                 network_mode: Some("none".to_owned()),
+                // As for jobs. The engine's default driver may need a server that is down.
+                log_config: Some(HostConfigLogConfig { typ: Some("local".to_owned()), config: None }),
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 ..Default::default()
             }),
             ..Default::default()
         };
 
-        self.remove_interrupted_helper(name).await?;
         self.create_helper(name, ACTION, body).await
     }
 }

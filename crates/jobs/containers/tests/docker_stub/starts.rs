@@ -90,6 +90,19 @@ async fn refused_start_fails_the_job_only_if_an_empty_container_starts() -> Resu
 }
 
 #[tokio::test]
+async fn trial_takes_another_name_if_its_last_container_cannot_be_removed() -> Result {
+    let stub = engine_that_says(Say::This(400, r#"{"message":"no such program"}"#))?;
+    stub.says(Method::DELETE, "-trial?", Say::This(500, r#"{"message":"device or resource busy"}"#));
+    stub.says(Method::POST, "-trial-1/start", STARTED);
+
+    let started = stub.executor.start(spec()).await;
+
+    assert!(matches!(started, Err(Error::Refused { .. })), "{started:?}");
+    assert_eq!(stub.executor.check_starts(), Ok(()));
+    Ok(())
+}
+
+#[tokio::test]
 async fn creation_that_is_refused_for_every_container_is_not_the_jobs_fault() -> Result {
     let stub = engine_that_says(STARTED)?;
     stub.says(Method::POST, "/containers/create", Say::This(400, r#"{"message":"unknown runtime"}"#));
