@@ -383,3 +383,179 @@ async fn history_has_the_order_of_deployment_also_among_old_runs() {
     }
     team.node.stop().await;
 }
+
+async fn roll_back_to_first(team: &Team) -> Ended {
+    run_to_end(team, "environment rollback team/demo production --to 1").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workflows_that_deploy_one_push_do_not_replace_each_other() {
+    let team = start(SHIPS_BRANCH).await;
+    team.git.commit(".github/workflows/back.yml", SHIPS_BRANCH).unwrap();
+    for note in ["one", "two"] {
+        team.git.commit("NOTE", note).unwrap();
+        for run in team.send("push", &team.push_of("refs/heads/main", "ann")).await {
+            team.node.finished(&run).await;
+        }
+    }
+
+    roll_back(&team).await.says(0, "shipped one");
+    let all = history(&team, "").await;
+    let fates = Vec::from_iter(all.iter().map(|one| one["fate"]["code"].clone()));
+    assert_eq!(json!(fates), json!([null, "rolled_back", null, null, null]));
+    assert!(all.iter().all(|one| one["is_previous"] != true), "{all:?}");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_fails_at_a_published_checkout_of_a_branch() {
+    let other = "      - if: vars.LIBRARY
+        uses: actions/checkout@v4
+        with: { repository: team/lib, submodules: true }";
+    let team = start(&format!("{SHIPS_BRANCH}{other}")).await;
+    deploy(&team, "one").await;
+    team.set("variable set team/demo LIBRARY yes").await;
+
+    let rollback = roll_back_to_first(&team).await;
+    rollback.says(0, "only if `ref` is a full commit id");
+    assert_eq!(rollback.run["outcome"], "failed");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_repeats_a_job_that_builds_and_deploys() {
+    let workflow = "on: push
+jobs:
+  build-and-deploy:
+    runs-on: linux
+    environment: production
+    outputs: { attempt: '${{ github.run_attempt }}' }
+    steps:
+      - uses: actions/checkout@v4
+      - { uses: actions/upload-artifact@v4, with: { name: dist, path: NOTE } }
+      - run: echo shipped $(cat NOTE)
+  purge:
+    needs: build-and-deploy
+    runs-on: linux
+    environment: production
+    steps: [uses: actions/download-artifact@v4, run: echo purged $(cat dist/NOTE)]";
+    let team = start(workflow).await;
+    deploy(&team, "one").await;
+
+    let planned = team.cli("environment rollback team/demo production --to 1 --dry-run --json").await.json();
+    assert_eq!(planned["starts"], json!(["build-and-deploy", "purge"]));
+    roll_back_to_first(&team).await.says(0, "shipped one").says(1, "purged one");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploying_job_fails_if_a_repeated_job_gives_it_something_else() {
+    let workflow = "on: push
+jobs:
+  image: { runs-on: linux, environment: production, outputs: { id: '${{ vars.ID }}' }, steps: [run: 'true'] }
+  build:
+    needs: image
+    runs-on: linux
+    steps: [run: 'echo ${{ vars.ID }} >app', { uses: actions/upload-artifact@v4, with: { name: dist, path: app } }]
+  output:
+    needs: image
+    runs-on: linux
+    environment: production
+    strategy: { matrix: { region: [eu] } }
+    steps: [run: 'echo ${{ needs.image.outputs.id }}']
+  files: { needs: build, runs-on: linux, environment: production, steps: [uses: actions/download-artifact@v4] }";
+    let team = start(workflow).await;
+    team.set("variable set team/demo ID one").await;
+    deploy(&team, "one").await;
+    team.set("variable set team/demo ID two").await;
+
+    let run = roll_back_to_first(&team).await.run;
+    assert_eq!(run["outcome"], "failed");
+    let reasons =
+        Vec::from_iter(run["jobs"].as_array().unwrap().iter().filter_map(|job| job["reason"].as_str()));
+    assert_has(
+        &reasons.concat(),
+        &["the output \"id\" of the job \"image\" was made again", "the artifact \"dist\" was made again"],
+    );
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_downloads_only_the_artifacts_that_its_job_had() {
+    let more = "  ship:
+    needs: build
+    runs-on: linux
+    environment: production
+    steps:
+      - { uses: actions/download-artifact@v4, with: { merge-multiple: true } }
+      - run: echo shipped $(cat app)
+      - { uses: actions/download-artifact@v4, with: { name: '${{ vars.NAME }}' } }
+  late:
+    runs-on: linux
+    environment: debugging
+    steps: [run: echo late >app, { uses: actions/upload-artifact@v4, with: { name: late, path: app } }]";
+    let team = start(&format!("{BUILDS}{more}")).await;
+    team.set("environment set team/demo debugging --approval").await;
+    team.set("variable set team/demo NAME dist").await;
+    let run = push(&team, "one").await;
+    let has_shipped = |run: &Value| run["jobs"][1]["outcome"] == "succeeded";
+    team.node.get_until(&format!("/v1/runs/{run}"), "the deployment", has_shipped).await;
+    team.set(&format!("job approve {run}/late")).await;
+    team.node.finished(&run).await;
+    team.set("variable set team/demo NAME late").await;
+
+    let rollback = roll_back_to_first(&team).await;
+    rollback.says(1, "shipped files 1.1").says(1, "did not download the artifact \"late\"");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_rollback_keeps_its_target() {
+    let team = start(&SHIPS_BRANCH.replace("github.ref", "vars.BRANCH")).await;
+    team.set("variable set team/demo BRANCH main").await;
+    deploy(&team, "one").await;
+    deploy(&team, "two").await;
+
+    team.set("variable set team/demo BRANCH side").await;
+    assert_eq!(roll_back(&team).await.run["outcome"], "failed");
+    team.set("variable set team/demo BRANCH main").await;
+    roll_back(&team).await.says(0, "shipped one");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_fails_rather_than_skip_a_job_that_has_deployed() {
+    let workflow = "on: push
+jobs:
+  migrate: { runs-on: linux, environment: production, outputs: { go: '${{ vars.GO }}' }, steps: [run: 'true'] }
+  ship:
+    needs: migrate
+    if: needs.migrate.outputs.go == 'yes'
+    runs-on: linux
+    environment: production
+    steps: [run: echo shipped $GITHUB_RUN_NUMBER]";
+    let team = start(workflow).await;
+    team.set("variable set team/demo GO yes").await;
+    deploy(&team, "one").await;
+    deploy(&team, "two").await;
+
+    team.set("variable set team/demo GO no").await;
+    let rollback = roll_back(&team).await;
+    rollback.says(1, "its `if` is false now");
+    assert_eq!(rollback.run["outcome"], "failed");
+    team.set("variable set team/demo GO yes").await;
+    roll_back(&team).await.says(1, "shipped 1");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn green_rerun_of_a_check_clears_its_deployment() {
+    let smoke = "  smoke: { needs: ship, runs-on: linux, steps: [run: 'test $GITHUB_RUN_ATTEMPT != 1'] }";
+    let team = start(&format!("{SHIPS_BRANCH}{smoke}")).await;
+    let run = deploy(&team, "one").await;
+    assert_eq!(history(&team, "").await[0]["has_failed_check"], true);
+
+    run_to_end(&team, &format!("run rerun {run} --failed")).await;
+    assert_ne!(history(&team, "").await[0]["has_failed_check"], true);
+    team.node.stop().await;
+}

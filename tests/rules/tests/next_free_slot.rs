@@ -149,6 +149,42 @@ fn rollback_goes_ahead_with_earlier_deployments_but_without_its_checks() {
 }
 
 #[test]
+fn rollback_of_many_jobs_goes_ahead_with_only_four_at_a_time() {
+    let cluster = &mut cluster(5);
+    let region = |index| NewJob { key: format!("region {index}"), ..deploying("unregistered", 1) };
+    add(cluster, 1, (0..7).map(region).collect());
+    (0..7).for_each(|index| cluster.finish(job(1, index), Outcome::Succeeded));
+    add_to_other(cluster, 2, sized(1));
+    roll_back(cluster, 3, job(1, 0));
+
+    assert_eq!(schedule(cluster), [3, 3, 3, 3, 2]);
+    assert_eq!(cluster.state.expedited_turns(), []);
+    cluster.finish(job(3, 0), Outcome::Succeeded);
+    assert_eq!(cluster.state.expedited_turns().len(), 1);
+}
+
+#[test]
+fn rollback_pulls_no_job_of_a_fork_forward() {
+    let cluster = &mut cluster(1);
+    add(cluster, 1, vec![deploying("staging", 1)]);
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+
+    let facts = VerifiedFacts { level: TrustLevel::Fork, ..VerifiedFacts::none() };
+    let of_fork = Event { verified: Some(Arc::new(facts)).into(), ..pull(7, "p") };
+    send(cluster, of_fork, run(2, vec![deploying("staging", 1)]));
+    if cluster.state.unapproved.contains(&RunId(2)) {
+        cluster.done(ApproveRun { run: RunId(2), sender: "ada".to_owned() });
+    }
+    if cluster.states(2) == [JobState::Held] {
+        approve(cluster, 2);
+    }
+    roll_back(cluster, 3, job(1, 0));
+
+    assert_eq!(cluster.states(2), [JobState::Queued]);
+    assert_eq!(Vec::from_iter(cluster.state.expedited_turns().iter().map(|turn| turn.job)), [job(3, 0)]);
+}
+
+#[test]
 fn large_deployment_keeps_small_jobs_out_of_its_node() {
     let cluster = &mut cluster(2);
     (1..=4).for_each(|id| add_to_other(cluster, id, sized(1)));

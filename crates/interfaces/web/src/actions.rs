@@ -358,7 +358,7 @@ pub(super) fn rollback_consequences(
     reason: &str,
 ) -> Result<Markup, Problem> {
     Ok(html! {
-        p { "Only these jobs run, with the same inputs, commits and artifacts as before:" }
+        p { "Only these jobs run. Each deploying job gets the same inputs, commits, artifacts and outputs as before, or fails:" }
         (job_list(queries, &queries.plan_rollback(job)?.jobs))
         p.muted { "They get today's secrets and variables, and the images that their tags name today." }
         label.field { "Reason (optional)" textarea name="reason" rows="2" maxlength=(domain::Review::MAX_COMMENT_CHARS) { (reason) } }

@@ -67,6 +67,37 @@ impl ClusterState {
     #[must_use]
     pub fn has_failed_check_of(&self, run: RunId, environment: &str) -> bool {
         let environment = environment.to_lowercase();
+        self.has_failed_check_in(run, &environment)
+            && self.has_failed_check_in(self.last_rerun_of_checks(run, &environment), &environment)
+    }
+
+    /// Returns the last rerun with a result that has kept a run's deployments to an environment, or else the run.
+    fn last_rerun_of_checks(&self, run: RunId, environment: &str) -> RunId {
+        let deploys_again = |(id, job): (JobId, &Job)| {
+            job.environment.as_deref().is_some_and(|own| own.to_lowercase() == environment)
+                && job.outcome() != Some(Outcome::Skipped)
+                && !self.skips_deployment(id)
+                && !self.reused.contains(&id)
+        };
+
+        let mut kept = BTreeSet::from([run]);
+        let mut last = run;
+        for (id, rerun) in self.run_family(run) {
+            let keeps_deployments = rerun.rerun_of.is_some_and(|of| kept.contains(&of))
+                && self.rollback_of(id) == self.rollback_of(run)
+                && !self.jobs_of(id).any(deploys_again);
+            if keeps_deployments {
+                kept.insert(id);
+            }
+            if keeps_deployments && rerun.outcome.is_some_and(|outcome| outcome != Outcome::Cancelled) {
+                last = id;
+            }
+        }
+        last
+    }
+
+    /// `environment` is in lower case.
+    fn has_failed_check_in(&self, run: RunId, environment: &str) -> bool {
         let is_elsewhere =
             |job: &Job| job.environment.as_deref().is_some_and(|own| own.to_lowercase() != environment);
         let deploys = |id: JobId, job: &Job| {

@@ -58,6 +58,7 @@ mod repos;
 mod rerun_plan;
 mod retention;
 mod reviewers;
+mod rollback_inputs;
 mod rollback_record;
 mod rollbacks;
 mod run_attempts;

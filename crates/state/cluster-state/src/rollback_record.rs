@@ -1,9 +1,9 @@
 //! Reads the checkouts, inputs and matrix values that a rollback must repeat (docs/adr/0103).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{
-    JobCheckouts, JobForm, JobId, Material, MaterialKind, NewJob, Outcome, RecordedDecision, RecordedMember,
+    JobForm, JobId, JobRecord, Material, MaterialKind, NewJob, Outcome, RecordedDecision, RecordedMember,
     Refusal, RunId, invalid,
 };
 use serde_json::{Value, json};
@@ -16,13 +16,24 @@ impl ClusterState {
         self.materials_of_job(id).into_iter().flat_map(|all| all.of_kind(MaterialKind::Source))
     }
 
-    pub(crate) fn recorded_checkouts(&self, id: JobId) -> Option<JobCheckouts> {
-        let job = self.jobs.get(&id).filter(|_| self.materials_of_job(id).is_some())?;
-        Some(JobCheckouts {
-            key: job.key.to_string(),
-            has_succeeded: job.outcome() == Some(Outcome::Succeeded),
-            list: self.checkouts(id).cloned().collect(),
-        })
+    /// Returns the records of `jobs`, and of the groups around those of `deploying` that have succeeded.
+    pub(crate) fn job_records(&self, jobs: &[JobId], deploying: &[JobId]) -> Vec<JobRecord> {
+        let has_succeeded =
+            |id: JobId| self.jobs.get(&id).is_some_and(|job| job.outcome() == Some(Outcome::Succeeded));
+        let succeeded = deploying.iter().copied().filter(|id| has_succeeded(*id));
+        let deployed = BTreeSet::from_iter(succeeded.flat_map(|id| self.job_and_enclosing_groups(id)));
+
+        let record = |&id: &JobId| {
+            Some(JobRecord {
+                key: self.jobs.get(&id)?.key.to_string(),
+                has_deployed: deployed.contains(&id),
+                is_complete: has_succeeded(id) && self.materials_of_job(id).is_some(),
+                checkouts: self.checkouts(id).cloned().collect(),
+                artifacts: self.downloaded_artifacts(id).cloned().collect(),
+                outputs: self.outputs.get(&id).map(|outputs| outputs.to_vec()).unwrap_or_default(),
+            })
+        };
+        BTreeSet::from_iter(jobs.iter().chain(&deployed)).into_iter().filter_map(record).collect()
     }
 
     /// Returns a name under which a job has got two commits. The record does not say which step got which.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, Job, JobId, LostArtifact, Material, MaterialKind, Materials, Outcome, Refusal, Rollback,
-    RunId, not_found, wrong_state,
+    Action, BuiltinAction, Capability, Job, JobId, JobSpec, LostArtifact, Material, MaterialKind, Materials,
+    Outcome, Refusal, Rollback, RunId, not_found, wrong_state,
 };
 
 use crate::{ClusterState, JobView, RerunAction, RerunScope};
@@ -20,11 +20,6 @@ pub struct RollbackPlan {
 }
 
 impl JobView {
-    /// Fails if the run is a rollback, and its deployment had other files under the name of this artifact.
-    pub fn check_download(&self, run: RunId, artifact: &Material) -> Result<(), LostArtifact> {
-        self.rollback_of(run).map_or(Ok(()), |rollback| rollback.check_download(artifact))
-    }
-
     /// Fails if the run is a rollback, and one of its artifacts is gone from the run itself or from `source`.
     pub fn check_rollback_artifacts(&self, run: RunId, source: RunId) -> Result<(), LostArtifact> {
         let Some(rollback) = self.rollback_of(run) else { return Ok(()) };
@@ -41,7 +36,7 @@ impl JobView {
         )
     }
 
-    fn artifact_materials(&self, run: RunId) -> Vec<Material> {
+    pub(crate) fn artifact_materials(&self, run: RunId) -> Vec<Material> {
         let all = self.artifacts_of_run(run).into_iter();
         all.map(|(name, (by, entry))| Material::artifact(name, by.job, entry)).collect()
     }
@@ -79,7 +74,7 @@ impl ClusterState {
             reason: reason.to_owned(),
             own_artifacts,
             foreign_artifacts,
-            checkouts: Vec::new().into(),
+            jobs: Vec::new().into(),
             decisions: Vec::new().into(),
         };
         if self.release.has(Capability::RecordedDeployments) {
@@ -88,9 +83,12 @@ impl ClusterState {
                     "of a deployment that got two commits for the checkout {name:?}"
                 )));
             }
-            let deploying = jobs.iter().copied().filter(|id| shipping.contains(&id.index));
-            *rollback.decisions = self.recorded_decisions(id.run, &actions, deploying);
-            *rollback.checkouts = jobs.iter().filter_map(|id| self.recorded_checkouts(*id)).collect();
+            let deploying = Vec::from_iter(again.iter().copied().filter(|id| shipping.contains(&id.index)));
+            if deploying.iter().any(|id| !jobs.contains(id)) {
+                return Err(refuse("of a deployment that has a job for another environment between its own"));
+            }
+            *rollback.decisions = self.recorded_decisions(id.run, &actions, deploying.iter().copied());
+            *rollback.jobs = self.job_records(&jobs, &deploying);
         }
 
         if let Err(LostArtifact(name)) = self.check_kept(&rollback, id.run, &again) {
@@ -116,13 +114,29 @@ impl ClusterState {
         let is_of_run = |by: &JobId| self.is_same_family(by.run, run);
         let uploaders = BTreeSet::from_iter(uploaders.filter(is_of_run).map(|by| by.index));
 
-        // Only its name tells a build with an output, such as an image's digest, from a deployment with one.
+        if self.release.has(Capability::RecordedDeployments) {
+            let is_build = |id: JobId| uploaders.contains(&id.index) && self.ends_with_upload(id);
+            return own.iter().filter(|(id, _)| !is_build(*id)).map(|(id, _)| id.index).collect();
+        }
+
+        // Release 0.6 also goes by the name.
         let needed = BTreeSet::from_iter(own.iter().flat_map(|(_, job)| job.needs.iter()));
         let is_build = |id: JobId, job: &Job| {
             let is_needed = self.job_and_enclosing_groups(id).any(|one| needed.contains(&one.index));
             uploaders.contains(&id.index) || is_needed && job.key.to_lowercase().contains("build")
         };
         own.iter().filter(|(id, job)| !is_build(*id, job)).map(|(id, _)| id.index).collect()
+    }
+
+    /// A job that goes on after its last upload, or that names the address of its deployment, does more than build.
+    fn ends_with_upload(&self, id: JobId) -> bool {
+        let Ok(Some(spec)) = self.job_spec::<JobSpec>(id) else { return false };
+        let actions = Vec::from_iter(spec.steps.iter().map(|step| &step.action));
+        let is_upload =
+            |action: &&Action| matches!(action, Action::Native { what: BuiltinAction::UploadArtifact, .. });
+
+        let later = actions.iter().rposition(is_upload).map_or(&[][..], |last| &actions[last..]);
+        spec.environment_url.is_empty() && later.iter().all(|action| matches!(action, Action::Native { .. }))
     }
 
     /// A run that is archived is checked only when a job downloads from it.
@@ -230,6 +244,6 @@ fn is_for_other(job: &Job, environment: &str) -> bool {
     job.environment.as_deref().is_some_and(|own| own.to_lowercase() != environment.to_lowercase())
 }
 
-fn uploader(artifact: &Material) -> Option<JobId> {
+pub(crate) fn uploader(artifact: &Material) -> Option<JobId> {
     artifact.resolved.parse().ok()
 }

@@ -179,7 +179,7 @@ capabilities! {
         Marks,
         /// A job that has lost borrowed memory reserves it for its next attempt.
         ReclaimedMemory,
-        /// A rollback repeats the checkouts, inputs and matrix values of its deployment.
+        /// A rollback repeats the jobs, checkouts, inputs, artifacts and matrix values of its deployment.
         RecordedDeployments,
         /// A run records that its cancel was forced.
         ForcedCancels,

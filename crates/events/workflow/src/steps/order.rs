@@ -156,6 +156,8 @@ pub struct ActionRequest {
     pub late: DeferredAction,
     /// The step's unevaluated inputs, if a published action is to replace a built-in action.
     pub inputs: Variables,
+    /// Whether the published action would check out anything but a commit that is named by its full id.
+    pub checks_out_moving_ref: bool,
 }
 
 /// The result of looking up an action.

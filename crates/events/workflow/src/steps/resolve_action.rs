@@ -30,15 +30,18 @@ impl StepSequencer {
         let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
         let mut lack = "";
         let mut inputs = &Variables::new();
+        let mut checks_out_moving_ref = false;
         if let Action::Native { what, with, .. } = &step.action {
             let github = e.contexts.get("github").unwrap_or(&Value::Null);
-            let Some(found) =
-                built_in::unsupported_feature(*what, &evaluate_built_in_inputs(*what, with, e)?, github)
-            else {
+            let values = evaluate_built_in_inputs(*what, with, e)?;
+            let Some(found) = built_in::unsupported_feature(*what, &values, github) else {
                 return Ok(ActionResolution::Known(None));
             };
             lack = found;
             inputs = with;
+            let git_ref = values.iter().find(|(name, _)| name.eq_ignore_ascii_case("ref"));
+            checks_out_moving_ref = *what == domain::BuiltinAction::Checkout
+                && !git_ref.is_some_and(|(_, value)| common::text::is_commit_id(value.trim()));
         }
         let path = self.path();
         let index = self.top_level_index();
@@ -48,6 +51,7 @@ impl StepSequencer {
                 step: path,
                 late: late.clone(),
                 inputs: inputs.clone(),
+                checks_out_moving_ref,
             }));
         };
         let warning = match (found, late) {

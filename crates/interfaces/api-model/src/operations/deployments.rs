@@ -39,9 +39,9 @@ operation! {
 operation! {
     /// Roll an environment back to a deployment
     ///
-    /// A new run repeats the job and those that need it, with the same inputs, commits, artifacts and outputs. It
-    /// changes no other environment and no status, and starts no workflow. A conflict if an artifact or a commit is
-    /// gone.
+    /// A new run repeats the jobs that have deployed to the environment, and those that need them. Each deploying job
+    /// gets the same inputs, commits, artifacts and outputs as before, or fails. The run changes no other environment
+    /// and no status, and starts no workflow. A conflict if an artifact or a commit is gone.
     RollBack: POST "/v1/jobs/{job}/rollback" { job: String },
     access: Submit,
     limited_tokens: true,

@@ -135,7 +135,7 @@ async fn check_commits(
     // A node makes the merge of a pull request itself.
     let is_merge =
         |one: &Material| run.event.merge.as_deref().is_some_and(|merge| merge.commit == one.digest);
-    let all = rollback.checkouts.iter().flat_map(|job| &job.list);
+    let all = rollback.jobs.iter().flat_map(|job| &job.checkouts);
     let own = all.filter(|one| one.repository_and_ref().0 == Material::OWN_REPOSITORY && !is_merge(one));
     let commits =
         Vec::from_iter(BTreeSet::from_iter(own.map(|one| (one.resolved_ref(), one.digest.as_str()))));

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_state::{JobView, ReadPermission};
-use domain::{BuiltinAction, LostArtifact, Material, MaterialKind, Resource, RunId};
+use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId, UnusableArtifact};
 use replication::JobSource;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::named::{self, base_name};
@@ -50,8 +50,12 @@ pub(super) async fn run(
         Some(other_run) => catalog::run_artifacts(&ctx.node.replica.view(), other_run, std::iter::empty()),
         None => list_own_run(ctx),
     };
-    let selected = select_artifacts(&available, &inputs)?;
-    check_rollback(ctx, other_run.unwrap_or(ctx.attempt.job.run), &selected)?;
+    let mut selected = select_artifacts(&available, &inputs)?;
+    if inputs.get("name").is_empty() && inputs.get("artifact-ids").is_empty() {
+        selected.retain(|artifact| !is_hidden_by_rollback(ctx, artifact));
+    }
+    let source = other_run.unwrap_or(ctx.attempt.job.run);
+    check_rollback(ctx, source, &selected)?;
     for id in requested_ids(&inputs) {
         if selected.iter().all(|artifact| artifact.id() != id) {
             ctx.output.warn(&format!("artifact-ids: this run has no artifact {id:?}")).await;
@@ -63,7 +67,12 @@ pub(super) async fn run(
         selected.len() == 1 && (is_selected_by_name || version >= FIRST_VERSION_WITHOUT_SINGLE_FOLDER);
     let has_subfolders = !merge_multiple && !is_single;
     let joins_parts = version == LAST_APPENDING_VERSION;
-    let artifacts = if joins_parts { with_all_parts(&selected, &available) } else { selected };
+    let mut artifacts = selected;
+    if joins_parts {
+        artifacts = with_all_parts(&artifacts, &available);
+        artifacts.retain(|part| !is_hidden_by_rollback(ctx, part));
+        check_rollback(ctx, source, &artifacts)?;
+    }
 
     let mut total_files = 0;
     let mut total_bytes = 0;
@@ -90,12 +99,14 @@ fn check_rollback(
     ctx: &StepContext,
     source: RunId,
     selected: &[&ListedArtifact],
-) -> Result<(), LostArtifact> {
+) -> Result<(), UnusableArtifact> {
     let state = ctx.node.replica.view();
-    selected
-        .iter()
-        .try_for_each(|artifact| state.check_download(ctx.attempt.job.run, &material_of(artifact)))?;
-    state.check_rollback_artifacts(ctx.attempt.job.run, source)
+    selected.iter().try_for_each(|artifact| state.check_download(ctx.attempt.job, &material_of(artifact)))?;
+    Ok(state.check_rollback_artifacts(ctx.attempt.job.run, source)?)
+}
+
+fn is_hidden_by_rollback(ctx: &StepContext, artifact: &ListedArtifact) -> bool {
+    ctx.node.replica.view().is_unrecorded_download(ctx.attempt.job, &material_of(artifact))
 }
 
 fn material_of(artifact: &ListedArtifact) -> Material {

@@ -87,6 +87,11 @@ pub enum CheckoutError {
     /// Holds the name under which a checkout is recorded.
     #[error("cannot roll back: the deployment has recorded no commit for the checkout {0:?}")]
     NotRecorded(String),
+    #[error(
+        "cannot repeat the checkout {0:?}: this rollback began before the cluster agreed on release 0.7; finish the \
+         upgrade, and start a new rollback"
+    )]
+    RollbackBeforeUpgrade(String),
     #[error("cannot repeat the checkout of the recorded commit {commit}: {source}")]
     RecordedCommit { commit: String, source: git::Error },
     #[error(transparent)]
@@ -198,5 +203,5 @@ pub enum DownloadError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error(transparent)]
-    Rollback(#[from] domain::LostArtifact),
+    Rollback(#[from] domain::UnusableArtifact),
 }

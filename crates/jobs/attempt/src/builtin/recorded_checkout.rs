@@ -1,5 +1,6 @@
 //! Finds the commit that a checkout must get, if its job is a rebuild or part of a rollback (docs/adr/0103).
 
+use common::text::is_commit_id;
 use domain::{Material, MaterialKind, Rollback};
 use git::ResolvedRef;
 
@@ -17,29 +18,30 @@ pub(super) fn find(ctx: &StepContext, name: &str) -> Result<Option<ResolvedRef>,
 
     let not_recorded = || CheckoutError::NotRecorded(name.to_owned());
     let job = state.jobs().get(&id).ok_or_else(not_recorded)?;
-    let own = rollback.checkouts_of(&job.key);
-    if let Some(found) = own.and_then(|own| only_match(own.list.iter(), name)) {
+    let own = rollback.record_of(&job.key);
+    if let Some(found) = own.and_then(|own| only_match(own.checkouts.iter(), name)) {
         return Ok(Some(resolved(found)));
     }
-    if own.is_some_and(|own| own.has_succeeded) {
+    if own.is_some_and(|own| own.is_complete) {
         return Err(not_recorded());
     }
 
     // The job did not get this far then, as a region that was rejected.
     match of_any_job(rollback, name) {
         Some(found) => Ok(Some(resolved(found))),
-        None if job.environment.is_none() || names_commit_of_run(ctx, name) => Ok(None),
+        None if job.environment.is_none() || names_commit(name) => Ok(None),
+        None if rollback.jobs.is_empty() => Err(CheckoutError::RollbackBeforeUpgrade(name.to_owned())),
         None => Err(not_recorded()),
     }
 }
 
-fn names_commit_of_run(ctx: &StepContext, name: &str) -> bool {
-    let (_, commit) = ctx.event.ref_and_commit();
-    name == Material::OWN_REPOSITORY || name.split_once('@') == Some((Material::OWN_REPOSITORY, commit))
+/// Returns whether a checkout gets the run's own commit, or names one by its full id.
+fn names_commit(name: &str) -> bool {
+    name == Material::OWN_REPOSITORY || name.split_once('@').is_some_and(|(_, git_ref)| is_commit_id(git_ref))
 }
 
 fn of_any_job<'a>(rollback: &'a Rollback, name: &str) -> Option<&'a Material> {
-    only_match(rollback.checkouts.iter().flat_map(|job| &job.list), name)
+    only_match(rollback.jobs.iter().flat_map(|job| &job.checkouts), name)
 }
 
 /// Returns None unless all checkouts of that name have the same commit.

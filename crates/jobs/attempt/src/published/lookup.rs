@@ -65,6 +65,11 @@ pub(crate) async fn resolve_action(
     attempt: AttemptId,
     wanted: ActionRequest,
 ) -> ActionLookup {
+    if wanted.checks_out_moving_ref && provider.node.replica.view().rollback_of(attempt.job.run).is_some() {
+        let why = "a rollback can repeat the published one only if `ref` is a full commit id";
+        return ActionLookup::Unusable(why.to_owned());
+    }
+
     // Do not retry for a step that has a built-in action: the published action's server may never be
     // reachable.
     let timeout =

@@ -173,7 +173,12 @@ fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Valu
     let state = job.state();
     let mut artifacts = Vec::new();
     for (name, (attempt, entry)) in downloadable(&state, job) {
-        if name_filter.as_ref().is_none_or(|wanted| wanted == name)
+        // A rollback lists only what the job has downloaded then. Asking for another one fails at its download.
+        let is_hidden = name_filter.is_none()
+            && id_filter.is_none()
+            && state.is_unrecorded_download(job.attempt.job, &Material::artifact(name, attempt.job, entry));
+        if !is_hidden
+            && name_filter.as_ref().is_none_or(|wanted| wanted == name)
             && id_filter.is_none_or(|id| id.0 == entry.id)
         {
             artifacts.push(json!({
@@ -231,8 +236,8 @@ async fn send(
     let run = job.attempt.job.run;
     let checked = job
         .state()
-        .check_download(run, &material)
-        .and_then(|()| job.state().check_rollback_artifacts(run, by.job.run));
+        .check_download(job.attempt.job, &material)
+        .and_then(|()| Ok(job.state().check_rollback_artifacts(run, by.job.run)?));
     checked.map_err(|lost| Error::Refused(lost.to_string()))?;
 
     let influences = job.state().influences_of_artifact(run, by);

@@ -16,19 +16,26 @@ pub struct Rollback {
     pub own_artifacts: Vec<Material>,
     /// What they have downloaded from other runs.
     pub foreign_artifacts: Vec<Material>,
-    /// What the repeated jobs have checked out. Has no entry for a job without a record.
-    pub checkouts: SinceFormat<7, Vec<JobCheckouts>>,
+    /// The repeated jobs, and the groups of those that have deployed. Empty if the rollback began before the cluster
+    /// agreed on release 0.7.
+    pub jobs: SinceFormat<7, Vec<JobRecord>>,
     /// What the matrices and called workflows became that deploy, and that the rollback decides again.
     pub decisions: SinceFormat<7, Vec<RecordedDecision>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct JobCheckouts {
+pub struct JobRecord {
     /// The job's key. Its index may differ in the rollback.
     pub key: String,
-    /// A job that has not succeeded may have ended before one of its checkouts.
-    pub has_succeeded: bool,
-    pub list: Vec<Material>,
+    /// Whether the job, or a member of this group, has deployed with success.
+    pub has_deployed: bool,
+    /// Whether the lists have all that the job uses. A job that has not succeeded may have ended early.
+    pub is_complete: bool,
+    pub checkouts: Vec<Material>,
+    /// What the job has downloaded.
+    pub artifacts: Vec<Material>,
+    /// The job's own outputs.
+    pub outputs: Vec<(String, String)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -51,24 +58,35 @@ pub struct RecordedMember {
 #[error("cannot roll back: the artifact {0:?} has expired, or was deleted or replaced since the deployment")]
 pub struct LostArtifact(pub String);
 
+/// Why a rollback's job may not download an artifact.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UnusableArtifact {
+    #[error(transparent)]
+    Lost(#[from] LostArtifact),
+    #[error("cannot roll back: this job did not download the artifact {0:?} in the deployment")]
+    NotRecorded(String),
+}
+
 impl Rollback {
     #[must_use]
-    pub fn checkouts_of(&self, key: &str) -> Option<&JobCheckouts> {
-        self.checkouts.iter().find(|job| job.key == key)
-    }
-
-    /// Fails if the deployment had other contents under the name of this artifact.
-    pub fn check_download(&self, wanted: &Material) -> Result<(), LostArtifact> {
-        let all = self.own_artifacts.iter().chain(&self.foreign_artifacts);
-        let mut of_name = all.filter(|one| one.name == wanted.name).peekable();
-        if of_name.peek().is_some() && of_name.all(|one| one.digest != wanted.digest) {
-            return Err(LostArtifact(wanted.name.clone()));
-        }
-        Ok(())
+    pub fn record_of(&self, key: &str) -> Option<&JobRecord> {
+        self.jobs.iter().find(|job| job.key == key)
     }
 }
 
 impl LostArtifact {
+    /// Fails if `recorded` has only other contents under the name of this artifact.
+    pub fn find_replaced<'a>(
+        recorded: impl IntoIterator<Item = &'a Material>,
+        artifact: &Material,
+    ) -> Result<(), Self> {
+        let mut of_name = recorded.into_iter().filter(|one| one.name == artifact.name).peekable();
+        if of_name.peek().is_some() && of_name.all(|one| one.digest != artifact.digest) {
+            return Err(Self(artifact.name.clone()));
+        }
+        Ok(())
+    }
+
     /// Fails unless all of `wanted` are present. A download by pattern would not notice that one is gone.
     pub fn find<'a>(
         wanted: impl IntoIterator<Item = &'a Material>,

@@ -45,17 +45,20 @@ impl ApplyCommand for DecideJob {
             {
                 context.cancel_job(id, "its run was cancelled")
             }
+            JobDecision::Skip | JobDecision::SkipBecause { .. } if context.state.must_deploy_again(id) => {
+                context.fail_skipped_deployment(id);
+            }
             JobDecision::Skip => context.move_job(id, JobState::Finished(Outcome::Skipped)),
             JobDecision::SkipBecause { reason } => {
                 context.record_reason(id, reason);
                 context.move_job(id, JobState::Finished(Outcome::Skipped));
             }
-            JobDecision::Fail { reason } => context.fail_undecided(id, reason),
+            JobDecision::Fail { reason } => context.fail_unstarted(id, reason),
             JobDecision::Become { jobs, specs } => match context.check_replacement_jobs(id, jobs, specs) {
                 Ok(()) => context.replace_with_jobs(id, jobs, specs),
                 // Fail the job instead of refusing. The leader would retry a refusal forever, and no user
                 // would see the reason.
-                Err(refusal) => context.fail_undecided(id, &refusal.to_string()),
+                Err(refusal) => context.fail_unstarted(id, &refusal.to_string()),
             },
         }
         context.settle(id.run);
@@ -64,7 +67,7 @@ impl ApplyCommand for DecideJob {
 }
 
 impl ApplyContext<'_> {
-    fn fail_undecided(&mut self, id: JobId, reason: &str) {
+    pub(super) fn fail_unstarted(&mut self, id: JobId, reason: &str) {
         self.state.reasons.insert(id, truncate_reason(reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));
     }

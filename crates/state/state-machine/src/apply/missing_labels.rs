@@ -51,6 +51,7 @@ impl ApplyContext<'_> {
         let why = format!(
             "this cluster has no node with the label {label:?} ([missing_labels] in `troupe queue policy`)"
         );
+        let outcome = if state.must_deploy_again(id) { Outcome::Failed } else { outcome };
         if outcome == Outcome::Skipped {
             // The run may still succeed, so warn that some jobs did not run.
             self.add_warning(id.run, &format!("jobs were skipped: {why}"));

@@ -38,7 +38,11 @@ impl ApplyContext<'_> {
             return;
         }
         if self.state.condition_holds(id, job) {
-            self.admit(id);
+            if !self.fail_if_inputs_changed(id) {
+                self.admit(id);
+            }
+        } else if self.state.must_deploy_again(id) {
+            self.fail_skipped_deployment(id);
         } else {
             self.move_job(id, JobState::Finished(Outcome::Skipped));
         }

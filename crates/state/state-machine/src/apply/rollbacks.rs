@@ -50,6 +50,23 @@ impl ApplyCommand for StartRollback {
 }
 
 impl ApplyContext<'_> {
+    pub(super) fn fail_skipped_deployment(&mut self, id: JobId) {
+        self.fail_unstarted(
+            id,
+            "cannot roll back: this job was part of the deployment, but its `if` is false now",
+        );
+    }
+
+    /// Fails a rollback's job if it would deploy other outputs or files than it did. Returns whether it did.
+    pub(super) fn fail_if_inputs_changed(&mut self, id: JobId) -> bool {
+        let Some(input) = self.state.changed_rollback_input(id) else { return false };
+        self.fail_unstarted(
+            id,
+            &format!("cannot roll back: {input} was made again, and differs from the deployment's"),
+        );
+        true
+    }
+
     /// Skips a rollback's job if it is for another environment. Returns whether it did.
     pub(super) fn skip_other_environment(&mut self, id: JobId) -> bool {
         let is_skipped = self.state.is_outside_rollback(id);

@@ -43,7 +43,7 @@ impl RunQueries {
     ) -> (Vec<&'a Material>, bool) {
         match run.rollback.as_deref().filter(|_| job.outcome().is_none()) {
             Some(rollback) => (
-                rollback.checkouts_of(&job.key).into_iter().flat_map(|own| &own.list).collect(),
+                rollback.record_of(&job.key).into_iter().flat_map(|own| &own.checkouts).collect(),
                 !rollback.own_artifacts.is_empty() || !rollback.foreign_artifacts.is_empty(),
             ),
             None => {

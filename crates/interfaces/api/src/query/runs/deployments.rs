@@ -224,6 +224,29 @@ impl RunQueries {
         self.first_run_id(one.id.run) < self.first_run_id(other.id.run)
     }
 
+    /// Returns whether `one` is of another workflow than `other`, and that workflow has deployed the same event or commit.
+    /// The two then ship different parts, such as a front end and a back end, and neither replaces the other.
+    fn deploys_beside(&self, one: &Deployment<'_>, other: &Deployment<'_>, own: &[&Deployment<'_>]) -> bool {
+        let is_twin = |twin: &&Deployment<'_>| {
+            twin.run.path == other.run.path
+                && (self.root_commit(twin.run) == self.root_commit(one.run)
+                    || twin.run.event.commit == one.run.event.commit)
+        };
+        one.run.path != other.run.path && own.iter().any(is_twin)
+    }
+
+    /// Returns whether `one` is a success that `current` has replaced with something else.
+    fn is_replaced_by(
+        &self,
+        one: &Deployment<'_>,
+        current: &Deployment<'_>,
+        own: &[&Deployment<'_>],
+    ) -> bool {
+        one.has_succeeded()
+            && !self.is_repeated_in(one.id, current.id.run)
+            && !self.deploys_beside(one, current, own)
+    }
+
     /// Returns whether `later` has put back what the environment had before `one`.
     fn undoes(&self, later: &Deployment<'_>, one: &Deployment<'_>) -> bool {
         let Some(rollback) = later.run.rollback.as_deref() else {
@@ -253,7 +276,10 @@ impl RunQueries {
         own: &[&'a Deployment<'a>],
     ) -> Option<&'a Deployment<'a>> {
         let has_undone = |other: &&Deployment<'_>| {
-            other.has_succeeded() && other.end() > one.end() && self.undoes(other, one)
+            other.has_succeeded()
+                && other.end() > one.end()
+                && self.undoes(other, one)
+                && !self.deploys_beside(one, other, own)
         };
         own.iter().copied().filter(has_undone).min_by_key(|other| other.end())
     }
@@ -272,19 +298,37 @@ impl RunQueries {
         own: &[&'a Deployment<'a>],
         current: &Deployment<'_>,
     ) -> Option<&'a Deployment<'a>> {
-        // A deployment that has failed since may have changed the environment, so the current one is the last good one.
+        let successes = || own.iter().copied().filter(|one| one.has_succeeded());
         let has_failed_since = |one: &&Deployment<'_>| {
             one.end() > current.end() && one.id.run != current.id.run && self.has_run_and_ended(one)
         };
-        if own.iter().any(has_failed_since) {
-            return own.iter().copied().find(|one| one.id == current.id);
+        let failed = own.iter().copied().find(has_failed_since);
+
+        // The environment still has what a failed rollback was to remove.
+        let unfinished = failed.or(Some(current).filter(|one| self.has_left_out_deployment(one.id.run)));
+        if let Some(rollback) = unfinished.and_then(|one| one.run.rollback.as_deref()) {
+            let of_same_run = || successes().find(|one| self.origin_of(one.id.run) == rollback.to.run);
+            return successes().find(|one| one.id == rollback.to).or_else(of_same_run);
+        }
+
+        // A deployment that has failed since may have changed the environment, so its last good one goes out again.
+        if let Some(failed) = failed {
+            let last_good = successes().find(|one| !self.deploys_beside(one, failed, own));
+            return last_good.or_else(|| successes().find(|one| one.id == current.id));
         }
 
         own.iter().copied().find(|one| {
-            one.has_succeeded()
-                && !self.is_repeated_in(one.id, current.id.run)
+            self.is_replaced_by(one, current, own)
                 && self.rollback_after(one, own).is_none()
                 && !self.state.has_failed_check_of(one.id.run, &one.environment)
+        })
+    }
+
+    /// Returns whether a run is a rollback in which a job that had deployed has ended without success.
+    fn has_left_out_deployment(&self, run: RunId) -> bool {
+        self.jobs_of(run).any(|(id, job)| {
+            job.outcome().is_some_and(|outcome| outcome != Outcome::Succeeded)
+                && self.state.job_record(id).is_some_and(|record| record.has_deployed)
         })
     }
 
@@ -353,11 +397,8 @@ impl RunQueries {
         own: &[&Deployment<'_>],
         current: Option<&Deployment<'_>>,
     ) -> EnvironmentState {
-        let previous = current.and_then(|current| {
-            own.iter()
-                .copied()
-                .find(|one| one.has_succeeded() && !self.is_repeated_in(one.id, current.id.run))
-        });
+        let previous = current
+            .and_then(|current| own.iter().copied().find(|one| self.is_replaced_by(one, current, own)));
         let last_tried = own.iter().copied().find(|one| self.has_run_and_ended(one));
         let broken = last_tried.and_then(|tried| self.failure_beside(tried));
         let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
