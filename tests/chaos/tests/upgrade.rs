@@ -26,6 +26,7 @@ const STEPS: [(usize, bool); 7] =
 
 /// Makes a worker ask for sources and secrets, and send and fetch a cache and an artifact.
 const WORKFLOW: &str = "on: push
+concurrency: { group: one, cancel-in-progress: '${{ github.run_number == 0 }}' }
 jobs:
   first:
     runs-on: WORKER
@@ -252,6 +253,18 @@ async fn worker_that_is_away_delays_the_agreement_and_works_when_it_returns() {
     workflow_runs(&cluster, &git, "upgraded").await;
     // Neither the cluster nor its repository was behind.
     assert_eq!(migration::recorded(&cluster.nodes[0]).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgraded_peer_gives_a_step_its_secret_before_the_agreement() {
+    let binary = Some(released::binary(released::PREVIOUS).unwrap());
+    let plan = Plan { binary, more: NO_ACTIONS.to_owned(), ..Plan::fake(2) }.patient();
+    let mut cluster = Cluster::start_with(&plan).await;
+    let git = register_workflow(&cluster).await;
+
+    replace(&mut cluster, 1, None).await;
+    workflow_runs(&cluster, &git, "mixed").await;
+    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], PREVIOUS_RELEASE);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 //! All other tests start their clusters at the current release. Add nothing here for a new feature.
 
 mod editions;
+mod marks;
 mod migration;
 mod old_rules;
 mod refs;

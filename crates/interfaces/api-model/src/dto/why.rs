@@ -173,7 +173,8 @@ fn running_reason(state: &ClusterState, id: JobId, job: &Job, job_reason: String
     if state.copying.contains(&id) {
         ("copying", format!("it has ended on {node}, and waits for the copies of its output"))
     } else if job.cancel_requested {
-        ("cancelling", format!("it was cancelled, and waits for {node} to stop it"))
+        let cleanup = "steps that clean up may take five minutes, unless you cancel with --force";
+        ("cancelling", format!("it was cancelled, and is stopping on {node}; {cleanup}"))
     } else if state.preempted.contains(&id) {
         ("preempting", job_reason)
     } else if !job_reason.is_empty() {

@@ -248,6 +248,12 @@ pub(super) async fn follow_machine(
     if let Err(MachineError::Driver(why)) = &exit {
         running.log.write_message(0, &format!("the attempt is lost: {why}")).await;
     }
+    if state.cause == Some(StopCause::Forced) {
+        running
+            .log
+            .write_message(0, "cancelled by force: the steps that clean up were skipped or killed")
+            .await;
+    }
     if unstoppable_step(&exit).is_some() {
         running.log.write_message(0, REFUSED_SIGNALS).await;
         running.log.write_message(0, &format!("hint: {REFUSED_SIGNALS_REMEDY}")).await;
