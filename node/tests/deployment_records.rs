@@ -120,6 +120,68 @@ async fn deployment_has_the_commit_that_it_checked_out_and_not_that_of_its_run()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn preview_has_the_commit_that_a_branch_has_moved_to() {
+    let team = start(SHIPS_BRANCH).await;
+    team.set("environment set team/demo production --approval").await;
+    let older = push(&team, "one").await;
+    let newer = push(&team, "two").await;
+    let later = team.in_git(&["rev-parse", "HEAD"]);
+    let preview = async |run: &str| team.node.get(&format!("/v1/jobs/{run}.0/deployment")).await.1;
+
+    let moved = preview(&older).await;
+    assert_eq!(moved["verdict"]["commit"], later);
+    assert_has(&moved["warnings"].to_string(), &["moving_refs", "the branch main"]);
+
+    approve(&team, &older).await;
+    let unmoved = preview(&newer).await;
+    assert_eq!(unmoved["changes"]["added"]["total"], 0);
+    assert!(!unmoved["warnings"].to_string().contains("moving_refs"), "{unmoved}");
+
+    team.set("environment set team/demo production --no-approval").await;
+    assert_has(&page(&team, HISTORY).await, &["already waits still needs it from a developer"]);
+    approve(&team, &newer).await;
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn regions_are_compared_one_by_one_and_rolled_back_to_a_whole_success() {
+    let workflow = "on: push
+jobs:
+  ship:
+    runs-on: linux
+    environment: production
+    strategy: { fail-fast: false, matrix: { region: [eu, us] } }
+    steps: [run: 'test ${{ matrix.region }}$GITHUB_RUN_NUMBER != us2']";
+    let team = start(workflow).await;
+    deploy(&team, "one").await;
+    let partial = deploy(&team, "two").await;
+    for (index, region, build) in [(1, "eu", 2), (2, "us", 1)] {
+        let preview = team.node.get(&format!("/v1/jobs/{partial}.{index}/deployment")).await.1;
+        let record = &preview["current"]["record"];
+        assert_eq!(json!([record["matrix"]["region"], record["build"]]), json!([region, build]));
+    }
+
+    deploy(&team, "three").await;
+    let all = history(&team, "").await;
+    let builds_with = |flag: &str| {
+        Vec::from_iter(all.iter().filter(|one| one[flag] == true).map(|one| one["record"]["build"].clone()))
+    };
+    assert_eq!(builds_with("is_current"), [3, 3]);
+    assert_eq!(builds_with("is_partial"), [2]);
+    assert_eq!(builds_with("is_previous"), [1]);
+    assert!(!page(&team, HISTORY).await.contains(&format!("/jobs/{partial}.1/rollback")));
+    let planned = team.cli("environment rollback team/demo production --to 2 --dry-run").await;
+    assert_has(&planned.text(), &["did not succeed: ship (us)"]);
+
+    roll_back(&team).await;
+    let refused = team.cli("environment rollback team/demo production").await;
+    assert_has(&refused.stderr, &["run 3 was rolled back", "run 1 has what is deployed now", "--to N"]);
+    let misspelt = team.cli("environment rollback team/demo prodution").await.stderr;
+    assert!(misspelt.contains("environment list") && !misspelt.contains("run show"), "{misspelt}");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rollback_repeats_each_checkout_of_a_called_matrix_and_of_its_actions() {
     let caller = "on: push
 jobs:

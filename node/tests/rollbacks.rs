@@ -88,7 +88,7 @@ async fn rollback_ships_the_files_of_its_deployment_or_is_refused() {
     team.set(&format!("artifact remove {first} dist")).await;
     assert_has(&decide(&team, &waiting, "approve").await, &["cannot roll back: the artifact \"dist\""]);
     let refused = team.cli("environment rollback team/demo production --to 1").await;
-    assert_has(&refused.stderr, &["without its artifact \"dist\""]);
+    assert_has(&refused.stderr, &["without its artifact \"dist\"", "(build 1)", "--to N"]);
     team.node.stop().await;
 }
 

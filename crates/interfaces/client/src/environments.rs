@@ -227,6 +227,7 @@ fn describe_state(deployment: &DeploymentView) -> String {
     let mut words = vec![deployment.status.clone()];
     words.extend(deployment.is_current.then(|| "current".to_owned()));
     words.extend(deployment.rollback.as_ref().map(|_| "rollback".to_owned()));
+    words.extend(deployment.is_partial.then(|| "partial".to_owned()));
     words.extend(deployment.has_failed_check.then(|| "a later check failed".to_owned()));
     words.extend(deployment.fate.as_ref().map(|fate| fate.code.replace('_', " ")));
     words.extend(deployment.rollback_refusal.as_ref().map(|_| "cannot be repeated".to_owned()));

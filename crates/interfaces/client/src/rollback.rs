@@ -8,6 +8,8 @@ use domain::RepoName;
 use super::api_client::ApiRequest;
 use super::{Client, Failure, checkout_repo, confirm_removal, jobs, output, runs, table};
 
+const MAX_REASONS: usize = 5;
+
 #[derive(Debug, clap::Args)]
 #[command(allow_missing_positional = true)]
 pub struct Args {
@@ -31,9 +33,11 @@ pub struct Args {
 
 pub(super) async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     let repo = checkout_repo::name_or_default(client, args.repo.as_ref()).await?;
-    let job = find_target(client, &repo, &args).await?.job;
+    let target = find_target(client, &repo, &args).await?;
+    let job = target.job.clone();
 
-    let answer = client.call(&PreviewDeployment { job: job.clone(), rollback: Some(true) }).await?;
+    let answer = client.call(&PreviewDeployment { job: job.clone(), rollback: Some(true) }).await;
+    let answer = answer.map_err(|failure| explain_refusal(failure, &repo, &target))?;
     let preview = answer.parse()?;
     let fields = jobs::preview_fields(&preview);
     if args.dry_run {
@@ -59,6 +63,23 @@ pub(super) async fn run(client: &Client, args: Args, json: bool) -> Result<u8, F
     runs::print_new_run(&answer, json).map(|()| 0)
 }
 
+/// Adds which deployment was refused, and the way out.
+fn explain_refusal(failure: Failure, repo: &str, target: &DeploymentView) -> Failure {
+    match failure {
+        Failure::Problem(problem) if problem.code == Code::Conflict => {
+            let detail = format!(
+                "cannot go back to {:.7} ({}): {}; choose another run of `troupe environment show {repo} {}` with `--to N`",
+                target.deployed_commit(),
+                target.record.describe_build(),
+                problem.detail,
+                target.environment
+            );
+            Problem { detail, ..problem }.into()
+        }
+        other => other,
+    }
+}
+
 async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<DeploymentView, Failure> {
     let is_wanted =
         |one: &DeploymentView| match args.to.as_deref().map(|to| to.rsplit('#').next().unwrap_or(to)) {
@@ -70,6 +91,7 @@ async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<Deploym
             }
         };
 
+    let mut successes = Vec::new();
     let mut cursor = None;
     loop {
         let request = ListDeployments {
@@ -81,25 +103,55 @@ async fn find_target(client: &Client, repo: &str, args: &Args) -> Result<Deploym
         let page = client.get(&request).await?;
         if page.items.is_empty() && request.cursor.is_none() {
             let detail = format!(
-                "no job of {repo} has deployed to {}; see `troupe environment list {repo}`",
+                "found no job of {repo} that has deployed to {}; see `troupe environment list {repo}`",
                 args.name
             );
             return Err(Problem::new(Code::NotFound, detail).into());
         }
-        if let Some(found) = page.items.into_iter().find(is_wanted) {
-            return Ok(found);
+        if let Some(found) = page.items.iter().find(|one| is_wanted(one)) {
+            return Ok(found.clone());
         }
+        successes.extend(page.items.into_iter().filter(|one| one.status == "succeeded"));
         cursor = page.next;
         if cursor.is_none() {
             break;
         }
     }
 
-    let wanted =
-        args.to.as_ref().map_or_else(|| "earlier deployment".to_owned(), |to| format!("deployment of {to}"));
     let name = &args.name;
-    let detail = format!(
-        "found no {wanted} to {name} that has succeeded; see `troupe environment show {repo} {name}`"
-    );
+    let history = format!("`troupe environment show {repo} {name}`");
+    let reasons = reasons_to_pass_over(&successes).join(", ");
+    let detail = match &args.to {
+        Some(to) => format!("found no deployment of {to} to {name} that has succeeded; see {history}"),
+        None if reasons.is_empty() => {
+            format!("found no earlier deployment to {name} that has succeeded; see {history}")
+        }
+        None => format!(
+            "found no deployment to go back to in {name}: {reasons}; choose a run of {history} with `--to N`"
+        ),
+    };
     Err(Problem::new(Code::NotFound, detail).into())
+}
+
+/// Says of the last runs that have deployed why a rollback does not go to them.
+fn reasons_to_pass_over(successes: &[DeploymentView]) -> Vec<String> {
+    let current = successes.iter().find(|one| one.is_current);
+    let mut earlier = Vec::from_iter(successes.iter().filter(|one| !one.is_current));
+    earlier.dedup_by_key(|one| one.run_number);
+
+    let reason = |one: &&DeploymentView| {
+        let why = if one.fate.is_some() {
+            "was rolled back"
+        } else if one.is_partial {
+            "has not succeeded in all its jobs"
+        } else if one.has_failed_check {
+            "has failed a later check"
+        } else if current.is_some_and(|current| current.deployed_commit() == one.deployed_commit()) {
+            "has what is deployed now"
+        } else {
+            "is of another workflow, or is not the target of the last rollback"
+        };
+        format!("run {} {why}", one.run_number)
+    };
+    earlier.iter().take(MAX_REASONS).map(reason).collect()
 }

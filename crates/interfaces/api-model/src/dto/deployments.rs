@@ -35,7 +35,7 @@ pub struct DeploymentView {
     pub url: Option<String>,
     /// Outcome of the job, or its state while it has none.
     pub status: String,
-    /// True for the environment's deployment that has succeeded last.
+    /// True for the environment's deployment that has succeeded last, and for the other successes of its run.
     pub is_current: bool,
     /// Time when the job finished; null before that.
     pub finished_at: Option<u64>,
@@ -45,6 +45,9 @@ pub struct DeploymentView {
     /// True if a check after it has failed, such as a smoke test of its environment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed_check: bool,
+    /// True if it has succeeded, but another job of its run for the same environment has not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     /// Set if this deployment is a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackView>,
@@ -169,7 +172,7 @@ pub struct DeploymentPreview {
     pub environment: String,
     /// The commit that the job would deploy, with its checks.
     pub verdict: super::VerdictView,
-    /// The environment's last successful deployment; null if none is on record.
+    /// The last successful deployment that the job replaces, such as that of its region; null if none is on record.
     pub current: Option<DeploymentView>,
     /// The commits between that deployment and the job; null without one, or if a warning says why.
     pub changes: Option<CommitChanges>,
@@ -184,7 +187,7 @@ pub struct DeploymentPreview {
     /// The outputs that the job gets from the jobs that it needs, by `JOB.NAME`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, String>,
-    /// What the job would deploy. Its checkouts are known only for a rollback.
+    /// What the job would deploy. Its checkouts are those of a rollback, or the branches that are not at the run's commit.
     #[serde(default)]
     pub record: DeploymentRecord,
 }

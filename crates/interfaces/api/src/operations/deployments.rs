@@ -51,17 +51,24 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
         return Err(Problem::new(Code::Conflict, format!("job {id} has no environment{why}")));
     };
     let runs = call.runs();
-    let state = runs.environment_state(repo, name).await?.unwrap_or_default();
+    let (mut state, replaced) = Box::pin(runs.state_before(&queries, id, repo, name)).await?;
+    // A rollback repeats all regions, so it also replaces a run that has reached only some of them.
+    if plan.is_none() || replaced.as_ref().is_some_and(|one| one.is_current) {
+        state.current = replaced;
+    }
     let is_repeated = plan.is_some() || queries.reruns_as_rollback(id);
-    let record = planned_record(&queries, id, is_repeated);
+    let is_running = job.attempts > 0 && job.outcome().is_none();
+    let record = if is_repeated || is_running {
+        queries.deployment_record(id)
+    } else {
+        Box::pin(planned_record(&runs, id, state.current.as_ref())).await
+    };
     let commit = record.commit.as_ref().unwrap_or(&run.event.commit);
     let (verdict, of_commit) = runs.verdict_view(repo, commit.clone()).await?;
     let changes = match &state.current {
         _ if !queries.is_deploying_job(id) => None,
         Some(current) => {
-            // What a job checks out is known only for a rollback. Otherwise only the runs' commits are comparable.
-            let deployed = if is_repeated { current.deployed_commit() } else { current.commit.as_str() };
-            let from = (current.git_ref.as_str(), deployed);
+            let from = (current.git_ref.as_str(), current.deployed_commit());
             Some(Box::pin(changes::between(call.api, repo, from, (&run.event.git_ref, commit))).await)
         }
         None => state.is_current_deleted.then_some(Err(changes::Error::DeletedRun)),
@@ -83,11 +90,20 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
         all.extend((!followers.is_empty()).then_some(Warning::StartsFollowers(followers)));
     }
     all.extend(about_variables(&queries, plan.as_ref(), run));
-    let refs = queries.checked_out_refs(id);
-    all.extend((!is_repeated && !refs.is_empty()).then_some(Warning::MovingRefs(refs)));
+    let repeated_run = if plan.is_some() { Some(id.run) } else { rollback.map(|one| one.to.run) };
+    all.extend(repeated_run.and_then(|run| warnings::about_repeated_run(&queries, run, name)));
+    if !is_repeated && !is_running {
+        all.extend(warnings::about_refs(&queries, id, &record));
+    }
     if queries.is_deploying_job(id) && !matches!(changes, Some(Err(_))) {
-        let candidate = setbacks::Candidate { api: call.api, repo, event: &run.event, environment: &state };
-        let head = queries.head_of_branch(run).filter(|_| rollback.is_none());
+        let candidate = setbacks::Candidate {
+            api: call.api,
+            repo,
+            git_ref: &run.event.git_ref,
+            commit,
+            environment: &state,
+        };
+        let head = queries.head_of_branch(run).filter(|_| rollback.is_none() && record.commit.is_none());
         let found = Box::pin(about_setbacks(&candidate, head)).await;
         all.extend(found.unwrap_or_else(|error| vec![Warning::ChangesUnknown(error.to_string())]));
     }
@@ -107,10 +123,11 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
     })
 }
 
-/// Returns what a job would deploy. Only a rollback gets the commits that the job has checked out before.
-fn planned_record(queries: &RunQueries, id: JobId, is_rollback: bool) -> DeploymentRecord {
-    let record = queries.deployment_record(id);
-    if is_rollback { record } else { DeploymentRecord { checkouts: Vec::new(), commit: None, ..record } }
+/// The previous deployment may be an old one, so this loads its run.
+async fn planned_record(runs: &Runs<'_>, id: JobId, previous: Option<&DeploymentView>) -> DeploymentRecord {
+    let previous = previous.and_then(|one| one.job.parse::<JobId>().ok());
+    let wanted = Vec::from_iter(previous.into_iter().chain([id]).map(|job| job.run));
+    runs.find_available(&wanted).await.planned_record(id, previous)
 }
 
 /// Warns of the changed variables of a planned rollback, or of one that has begun.
@@ -160,7 +177,7 @@ async fn about_setbacks(
     if let Some(head) = head_of_branch
         && candidate.has_left_branch(head).await?
     {
-        all.push(Warning::LeftBranch(candidate.event.git_ref.trim_start_matches("refs/heads/").to_owned()));
+        all.push(Warning::LeftBranch(candidate.git_ref.trim_start_matches("refs/heads/").to_owned()));
     }
     Ok(all)
 }

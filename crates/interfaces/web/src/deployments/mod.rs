@@ -122,8 +122,12 @@ pub(crate) fn reviewer_warnings(rules: &EnvironmentView) -> Markup {
     html! { @for warning in &rules.warnings { p.notice.held { span { (crate::html::text::capitalized(warning)) "." } } } }
 }
 
+fn reviewer_names(rules: &EnvironmentView) -> String {
+    Vec::from_iter(rules.reviewers.iter().map(|one| reviewer_name(one))).join(" or ")
+}
+
 fn describe_rules(rules: &EnvironmentView) -> Markup {
-    let reviewers = Vec::from_iter(rules.reviewers.iter().map(|one| reviewer_name(one))).join(" or ");
+    let reviewers = reviewer_names(rules);
     html! {
         @if rules.approval {
             "Needs approval" @if !reviewers.is_empty() { " by " (reviewers) } ". "
@@ -131,6 +135,19 @@ fn describe_rules(rules: &EnvironmentView) -> Markup {
         } @else { "Needs no approval. " }
         @if !rules.refs.is_empty() { "Takes only " (rules.refs.join(", ")) ". " }
         @if rules.wait_seconds > 0 { "Waits " (duration::format(u64::from(rules.wait_seconds) * 1000)) "." }
+    }
+}
+
+/// Turning approval off releases no job.
+fn remaining_approval(rules: &EnvironmentView) -> Markup {
+    let reviewers = reviewer_names(rules);
+    html! {
+        p.notice.held {
+            span {
+                "Approval is off, but a job that already waits still needs it from "
+                @if reviewers.is_empty() { "a developer" } @else { (reviewers) } "."
+            }
+        }
     }
 }
 
@@ -146,15 +163,19 @@ impl DeploymentsPage<'_> {
     }
 
     fn deploy_button(&self, one: &DeploymentView, label: &str) -> Markup {
-        let is_offered = self.repo.has_right(Right::Submit) && one.rollback_refusal.is_none();
+        let is_offered =
+            self.repo.has_right(Right::Submit) && one.rollback_refusal.is_none() && !one.is_partial;
         let Some(job) = job_of(one).filter(|_| is_offered) else { return html! {} };
         html! { a.button href={ "/jobs/" (job) "/rollback" } { (label) } }
     }
 
+    fn waits_for_review(&self, one: &DeploymentView) -> bool {
+        one.status == "held"
+            && job_of(one).is_some_and(|id| self.queries.hold_reason(id) == Some(HoldReason::Review))
+    }
+
     fn review_button(&self, one: &DeploymentView) -> Markup {
-        let waits = one.status == "held"
-            && job_of(one).is_some_and(|id| self.queries.hold_reason(id) == Some(HoldReason::Review));
-        html! { @if waits { a.button href={ "/jobs/" (one.job) "/approve" } { "Review" } } }
+        html! { @if self.waits_for_review(one) { a.button href={ "/jobs/" (one.job) "/approve" } { "Review" } } }
     }
 
     fn tile(&self, state: &EnvironmentState) -> Markup {
@@ -172,15 +193,22 @@ impl DeploymentsPage<'_> {
                     @if let Some(current) = &state.current {
                         (Status::Succeeded.pill_with("Current")) " " (describe(repo, current))
                         @if let Some(address) = &current.url { a href=(address) rel="noreferrer" { (shorten(address, 80)) } }
+                        @for other in state.also_current.iter().take(MAX_OPEN_ROWS) {
+                            div { (Status::Succeeded.pill_with("Current")) " " (describe(repo, other)) }
+                        }
+                        (omitted_count(state.also_current.len(), MAX_OPEN_ROWS))
                     } @else if state.is_current_deleted { span.muted { "The run of the last deployment was deleted." } }
                     @else { span.muted { "No successful deployment is on record." } }
                     @if let Some(newer) = newer {
-                        p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(newer.deployed_commit())) " (" (newer.record.describe_build()) ") was here before." } }
+                        p.notice.held { span { "It has gone back: a later deployment, of " (repo.commit_link(newer.deployed_commit())) " (" (newer.record.describe_build()) "), was here before." } }
                     }
                     @if let Some((one, why)) = target.and_then(|one| Some((one, one.rollback_refusal.as_ref()?))) {
                         p.muted { "It cannot go back to " (label(one)) ": " (why) "." }
                     }
-                    @if let Some(rules) = &rules { (reviewer_warnings(rules)) }
+                    @if let Some(rules) = &rules {
+                        (reviewer_warnings(rules))
+                        @if !rules.approval && state.open.iter().any(|one| self.waits_for_review(one)) { (remaining_approval(rules)) }
+                    }
                     @if let Some(broken) = &state.broken {
                         p.notice.failed { span { "It may be half changed: " a href={ "/jobs/" (broken.job) } { (shorten(&broken.record.full_name, 80)) } " did not succeed for " (repo.commit_link(&broken.commit)) "." } }
                     }
@@ -215,6 +243,7 @@ impl DeploymentsPage<'_> {
                 div.grow {
                     a href=(url_of(self.repo.name.as_str(), &one.environment)) { (shorten(&one.environment, 60)) } " · " (describe(self.repo, one))
                     @if let Some(reason) = self.failure_reason(one) { div.error[self.status(one).is_failure()] { (shorten(&reason, 300)) } }
+                    @if one.is_partial && !one.is_current { div.muted { "Not all jobs of its run have deployed here." } }
                     @if let Some(why) = one.rollback_refusal.as_ref().filter(|_| !one.is_current) { div.muted { "It cannot be repeated: " (shorten(why, 300)) "." } }
                 }
                 @if one.is_current { (Status::Succeeded.pill_with("Current")) }

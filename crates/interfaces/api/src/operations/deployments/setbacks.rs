@@ -1,6 +1,6 @@
 //! Asks git whether a deployment has commits that were rolled back, rejected, or taken off their branch.
 
-use domain::{Event, RepoId};
+use domain::RepoId;
 
 use super::changes::{self, Error};
 use super::warnings::Warning;
@@ -11,7 +11,8 @@ use crate::services::Api;
 pub(super) struct Candidate<'a> {
     pub(super) api: &'a Api,
     pub(super) repo: RepoId,
-    pub(super) event: &'a Event,
+    pub(super) git_ref: &'a str,
+    pub(super) commit: &'a str,
     pub(super) environment: &'a EnvironmentState,
 }
 
@@ -27,7 +28,7 @@ impl Candidate<'_> {
         }
         if !self.environment.rejected.is_empty() {
             // This fetches the candidate, and with it every commit that it can add.
-            self.count_beyond(&[(&self.event.git_ref, &self.event.commit)]).await?;
+            self.count_beyond(&[(self.git_ref, self.commit)]).await?;
         }
         for rejected in &self.environment.rejected {
             if self.adds(rejected).await? {
@@ -42,7 +43,7 @@ impl Candidate<'_> {
     /// `head` is None if the branch was deleted.
     pub(super) async fn has_left_branch(&self, head: Option<&str>) -> Result<bool, Error> {
         let Some(head) = head else { return Ok(true) };
-        Ok(head != self.event.commit && self.count_beyond(&[(&self.event.git_ref, head)]).await? > 0)
+        Ok(head != self.commit && self.count_beyond(&[(self.git_ref, head)]).await? > 0)
     }
 
     async fn brings_back(
@@ -61,26 +62,28 @@ impl Candidate<'_> {
     async fn adds(&self, other: &DeploymentView) -> Result<bool, Error> {
         let mirrors = &self.api.mirrors;
         let is_deployed = match &self.environment.current {
-            Some(current) => mirrors.history_contains(self.repo, &current.commit, &other.commit).await,
+            Some(current) => {
+                mirrors.history_contains(self.repo, current.deployed_commit(), &other.commit).await
+            }
             None => false,
         };
-        Ok(!is_deployed && mirrors.history_contains(self.repo, &self.event.commit, &other.commit).await)
+        Ok(!is_deployed && mirrors.history_contains(self.repo, self.commit, &other.commit).await)
     }
 
     /// Counts the candidate's commits that none of `others` has. Each of those comes with its ref.
     async fn count_beyond(&self, others: &[(&str, &str)]) -> Result<u64, Error> {
         let commits = Vec::from_iter(others.iter().map(|(_, commit)| *commit));
-        let count = || self.api.mirrors.count_own_commits(self.repo, &self.event.commit, &commits);
+        let count = || self.api.mirrors.count_own_commits(self.repo, self.commit, &commits);
         if let Ok(count) = count().await {
             return Ok(count);
         }
 
-        let own = (self.event.git_ref.as_str(), self.event.commit.as_str());
+        let own = (self.git_ref, self.commit);
         changes::fetch(self.api, self.repo, &[&[own], others].concat()).await?;
         Ok(count().await?)
     }
 }
 
 fn source(deployment: &DeploymentView) -> (&str, &str) {
-    (&deployment.git_ref, &deployment.commit)
+    (&deployment.git_ref, deployment.deployed_commit())
 }

@@ -6,7 +6,7 @@ use common::text::{count, shorten};
 use domain::{Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::changes;
-use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
+use crate::dto::{CommitChanges, DeploymentRecord, DeploymentWarning, VerdictView};
 use crate::query::{Checks, EnvironmentState, RunQueries, awaits_own_result};
 
 /// The most serious comes first. The sets hold the names of workflows.
@@ -17,12 +17,14 @@ pub(super) enum Warning {
     Diverges { environment: String, removed: u64 },
     BringsBack { has_newer: bool, commits: u64, reason: String },
     LeftBranch(String),
+    PartialDeployment(BTreeSet<String>),
     NoApprover(String),
     HasRejectedCommit { commit: String, why: String },
     OtherEnvironments(BTreeSet<String>),
     StartsFollowers(BTreeSet<String>),
     ArtifactMissing,
     MovingRefs(BTreeSet<String>),
+    MovedBranch { branch: String, commit: String },
     VariablesChanged(BTreeSet<String>),
     UntrustedFiles(String),
     Rejected(String),
@@ -61,6 +63,14 @@ impl Warning {
                 ("brings_back", format!("this brings back {removed} that a rollback has removed{reason}"))
             }
             Self::LeftBranch(branch) => ("left_branch", format!("this commit is no longer on the branch {branch}")),
+            Self::PartialDeployment(names) => (
+                "partial_deployment",
+                format!("this repeats a deployment in which these jobs did not succeed: {}", list(names)),
+            ),
+            Self::MovedBranch { branch, commit } => (
+                "moving_refs",
+                format!("the job checks out the branch {branch}, which is at {commit:.7} now and not at its run's commit"),
+            ),
             Self::NoApprover(why) => ("no_approver", why.clone()),
             Self::HasRejectedCommit { commit, why } => {
                 ("rejected_commit", format!("this includes commit {commit:.7}, which was rejected here: {why}"))
@@ -115,6 +125,7 @@ impl Warning {
                 | Self::Diverges { .. }
                 | Self::BringsBack { has_newer: false, .. }
                 | Self::LeftBranch(_)
+                | Self::PartialDeployment(_)
         );
         DeploymentWarning { code: code.to_owned(), message, is_serious }
     }
@@ -216,6 +227,25 @@ pub(super) fn about_changes(
         Ok((_, removed)) => Some(Warning::Diverges { environment, removed }),
         Err(error) => Some(Warning::ChangesUnknown(error.to_string())),
     }
+}
+
+/// Warns if a rollback repeats a run that has reached only a part of its environment.
+pub(super) fn about_repeated_run(queries: &RunQueries, run: RunId, environment: &str) -> Option<Warning> {
+    let jobs = queries.unsuccessful_deployments(run, environment);
+    let names = BTreeSet::from_iter(jobs.into_iter().map(|id| queries.full_job_name(id)));
+    (!names.is_empty()).then_some(Warning::PartialDeployment(names))
+}
+
+/// Warns of the refs that a rerun would look up again, or else of a branch that is not at the run's commit.
+pub(super) fn about_refs(queries: &RunQueries, job: JobId, planned: &DeploymentRecord) -> Option<Warning> {
+    let refs = queries.checked_out_refs(job);
+    if !refs.is_empty() {
+        return Some(Warning::MovingRefs(refs));
+    }
+
+    let moved = planned.checkouts.first()?;
+    let branch = moved.git_ref.trim_start_matches("refs/heads/").to_owned();
+    Some(Warning::MovedBranch { branch, commit: moved.commit.clone() })
 }
 
 /// Warns of files, runs and deployments that may change the result.

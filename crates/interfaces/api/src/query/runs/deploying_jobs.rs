@@ -62,6 +62,17 @@ impl RunQueries {
         Ok(self.state.plan_rollback(id, "")?)
     }
 
+    /// Returns a run's jobs that deploy to an environment, and that have neither succeeded nor been skipped.
+    pub(crate) fn unsuccessful_deployments(&self, run: RunId, environment: &str) -> Vec<JobId> {
+        let environment = environment.to_lowercase();
+        let all = self.jobs_of(run).filter(|(id, job)| {
+            !matches!(job.outcome(), Some(Outcome::Succeeded | Outcome::Skipped))
+                && job.environment.as_deref().is_some_and(|own| own.to_lowercase() == environment)
+                && self.is_deploying_job(*id)
+        });
+        all.map(|(id, _)| id).collect()
+    }
+
     /// Returns whether a check after a deployment has failed in an attempt of this run, and no later attempt has succeeded.
     pub(crate) fn has_unmended_later_check(&self, run: RunId) -> bool {
         let attempts = self.state.run_attempts(run).into_iter().rev();

@@ -67,7 +67,7 @@ impl RunQueries {
     }
 
     /// A caller's value gets a longer key, if a job inside has another value under the same one.
-    fn matrix_with_callers(&self, id: JobId) -> BTreeMap<String, String> {
+    pub(super) fn matrix_with_callers(&self, id: JobId) -> BTreeMap<String, String> {
         let mut all = self.matrix_values(id);
         for group in self.state.job_and_enclosing_groups(id).skip(1) {
             for (mut key, value) in self.context_values(group, "caller_matrix") {

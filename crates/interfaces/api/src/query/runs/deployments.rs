@@ -22,9 +22,11 @@ const MAX_SETBACKS: usize = 10;
 pub struct EnvironmentState {
     pub name: String,
     pub current: Option<DeploymentView>,
+    /// The other successes of the run of `current`, such as its other regions.
+    pub also_current: Vec<DeploymentView>,
     /// Whether `current` is missing because its run was deleted.
     pub is_current_deleted: bool,
-    /// Where the next rollback would go: the last success that was neither rolled back nor failed a later check.
+    /// Where the next rollback would go: the last whole success that was neither rolled back nor failed a later check.
     pub rollback_target: Option<DeploymentView>,
     /// The last success that `current` does not repeat.
     pub previous: Option<DeploymentView>,
@@ -59,6 +61,19 @@ impl Deployment<'_> {
     }
 }
 
+/// What a job deploys of all that its environment has, such as one region.
+struct Part {
+    workflow: String,
+    key: String,
+    matrix: BTreeMap<String, String>,
+}
+
+impl Part {
+    fn is(&self, run: &Run, job: &Job) -> bool {
+        *run.path == *self.workflow && *job.key == *self.key
+    }
+}
+
 /// Returns a deployment's place in the history. One that has not ended comes after all others.
 fn position(id: JobId, job: &Job) -> (Timestamp, JobId) {
     (if job.outcome().is_some() { job.finished_at } else { Timestamp(u64::MAX) }, id)
@@ -75,6 +90,32 @@ impl Runs<'_> {
         let key = name.to_lowercase();
         let queries = self.load(vec![last_deployments(repo, Some(key.clone()))]).await?;
         queries.scan(move |queries| queries.environment_states(repo, |other| other == key, 1).pop()).await
+    }
+
+    /// Returns the state of a job's environment, and the deployment that the job would replace. `of_job` has its run.
+    pub(crate) async fn state_before(
+        &self,
+        of_job: &RunQueries,
+        id: JobId,
+        repo: RepoId,
+        name: &str,
+    ) -> Result<(EnvironmentState, Option<DeploymentView>), Problem> {
+        self.known.require(Right::Read, Subject::Repo(repo))?;
+        let (job, run) =
+            of_job.job(id).zip(of_job.run(id.run)).ok_or_else(|| Problem::not_found("job", &id))?;
+        let part = Part {
+            workflow: run.path.to_string(),
+            key: job.key.to_string(),
+            matrix: of_job.matrix_with_callers(id),
+        };
+
+        let key = name.to_lowercase();
+        let queries = self.load(vec![last_deployments(repo, Some(key.clone()))]).await?;
+        let find = move |queries: &RunQueries| {
+            let state = queries.environment_states(repo, |other| other == key, 1).pop().unwrap_or_default();
+            (state, queries.last_deployment_of(&part, repo, &key))
+        };
+        queries.scan(find).await
     }
 
     /// Returns the registered environments by name, and then the others by their last success. There can be one for
@@ -191,6 +232,40 @@ impl RunQueries {
         current
     }
 
+    /// Returns whether `one` is a success of the run of `current`, or one that this run has reused.
+    fn is_current_with(&self, one: &Deployment<'_>, current: &Deployment<'_>) -> bool {
+        let is_reused = || self.jobs_of(current.id.run).any(|(id, _)| self.reused_from(id) == Some(one.id));
+        let is_of_family = self.first_run_id(one.id.run) == self.first_run_id(current.id.run);
+        one.has_succeeded() && (one.id.run == current.id.run || is_of_family && is_reused())
+    }
+
+    /// Returns the last success of a part, or a later one that stands for the whole environment, such as a hotfix.
+    fn last_deployment_of(&self, part: &Part, repo: RepoId, key: &str) -> Option<DeploymentView> {
+        let all = self.deployments(repo, |other| other == key);
+        let current = *self.current_deployments(repo, &all).get(key)?;
+        let own = Vec::from_iter(&all);
+        let successes = || all.iter().filter(|one| one.has_succeeded());
+
+        // A matrix may have other values in each run, such as a version.
+        let is_known_member = !part.matrix.is_empty() && successes().any(|one| part.is(one.run, one.job));
+        let is_other_part = |one: &Deployment<'_>| {
+            let matrix = self.matrix_with_callers(one.id);
+            let mut jobs = self.jobs_of(one.id.run);
+            jobs.any(|(_, job)| part.is(one.run, job) && job.outcome() != Some(Outcome::Skipped))
+                || is_known_member && !matrix.is_empty() && matrix != part.matrix
+        };
+        let last = successes().find(|one| part.is(one.run, one.job) || !is_other_part(one))?;
+        Some(DeploymentView {
+            is_current: self.is_current_with(last, current),
+            ..self.deployment_view(last, &own)
+        })
+    }
+
+    /// Returns whether `one` has succeeded, as have the jobs of its run that a rollback would deploy with it.
+    fn is_whole_success(&self, one: &Deployment<'_>) -> bool {
+        one.has_succeeded() && self.unsuccessful_deployments(one.id.run, &one.environment).is_empty()
+    }
+
     fn deployment_page(
         &self,
         repo: RepoId,
@@ -211,7 +286,7 @@ impl RunQueries {
         let view = |one: &Deployment<'_>| {
             let current = current.get(one.environment.as_str());
             DeploymentView {
-                is_current: current.is_some_and(|current| current.id == one.id),
+                is_current: current.is_some_and(|current| self.is_current_with(one, current)),
                 is_previous: targets.contains(&one.id),
                 ..self.view_with_refusal(one, &by_environment[one.environment.as_str()])
             }
@@ -298,7 +373,7 @@ impl RunQueries {
         own: &[&'a Deployment<'a>],
         current: &Deployment<'_>,
     ) -> Option<&'a Deployment<'a>> {
-        let successes = || own.iter().copied().filter(|one| one.has_succeeded());
+        let successes = || own.iter().copied().filter(|one| self.is_whole_success(one));
         let has_failed_since = |one: &&Deployment<'_>| {
             one.end() > current.end() && one.id.run != current.id.run && self.has_run_and_ended(one)
         };
@@ -306,7 +381,9 @@ impl RunQueries {
 
         // The environment still has what a failed rollback was to remove.
         let unfinished = failed.or(Some(current).filter(|one| self.has_left_out_deployment(one.id.run)));
-        if let Some(rollback) = unfinished.and_then(|one| one.run.rollback.as_deref()) {
+        if let Some(rollback) = unfinished.and_then(|one| one.run.rollback.as_deref())
+            && self.unsuccessful_deployments(rollback.to.run, &current.environment).is_empty()
+        {
             let of_same_run = || successes().find(|one| self.origin_of(one.id.run) == rollback.to.run);
             return successes().find(|one| one.id == rollback.to).or_else(of_same_run);
         }
@@ -317,7 +394,7 @@ impl RunQueries {
             return last_good.or_else(|| successes().find(|one| one.id == current.id));
         }
 
-        own.iter().copied().find(|one| {
+        successes().find(|one| {
             self.is_replaced_by(one, current, own)
                 && self.rollback_after(one, own).is_none()
                 && !self.state.has_failed_check_of(one.id.run, &one.environment)
@@ -415,10 +492,14 @@ impl RunQueries {
         };
         let rollbacks = successes.windows(2).filter(is_rollback).take(MAX_SETBACKS);
         let rejected = own.iter().copied().filter(|one| self.is_rejected_job(one.id)).take(MAX_SETBACKS);
+        let is_also_current = |one: &&Deployment<'_>| {
+            current.is_some_and(|current| current.id != one.id && self.is_current_with(one, current))
+        };
 
         EnvironmentState {
             name: name.to_owned(),
             current: current.map(|one| DeploymentView { is_current: true, ..view(one) }),
+            also_current: successes.iter().copied().filter(is_also_current).map(view).collect(),
             rollback_target: current.and_then(|current| self.rollback_target(own, current)).map(offer),
             rollbacks: rollbacks.map(|pair| (view(pair[0]), view(pair[1]))).collect(),
             rejected: rejected.map(view).collect(),
@@ -478,6 +559,7 @@ impl RunQueries {
             is_previous: false,
             has_failed_check: deployment.has_succeeded()
                 && self.state.has_failed_check_of(id.run, &deployment.environment),
+            is_partial: deployment.has_succeeded() && !self.is_whole_success(deployment),
             rollback: run.rollback.as_deref().map(Into::into),
             fate: self.fate(deployment, own),
             artifacts: self

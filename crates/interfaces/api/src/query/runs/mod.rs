@@ -17,6 +17,7 @@ mod matrices;
 pub(crate) mod network;
 mod origins;
 mod pages;
+mod planned_checkouts;
 mod records;
 mod ref_heads;
 mod samples;
