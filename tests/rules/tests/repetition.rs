@@ -95,12 +95,13 @@ fn beat(table: &mut LeaseTable, node: NodeId, seconds: u64) -> Result<Duration, 
 
 /// Lets the job's node fall silent after the job has run for `worked` seconds. Returns the silence that ends its attempt.
 fn patience(mut cluster: Cluster, mut table: LeaseTable, worked: u64) -> u64 {
-    let (silent, placed_at) = cluster.state.jobs.get(&JOB).map(|job| (job.node, job.placed_at)).unwrap();
-    beat(&mut table, silent, 0).unwrap();
+    let (silent, placed_at) =
+        cluster.state.jobs.get(&JOB).map(|job| (job.node, job.placed_at)).expect("it is there");
+    beat(&mut table, silent, 0).expect("it has a lease");
     for second in 0..4000 {
         table.set_wall_time(placed_at.plus_millis((worked + second) * 1000));
         for node in [NODE, OTHER].into_iter().filter(|node| *node != silent) {
-            beat(&mut table, node, second).unwrap();
+            beat(&mut table, node, second).expect("it has a lease");
         }
         for (node, boot) in table.expire(&cluster.state, at(second)) {
             cluster.done(LoseNode { node, boot });
