@@ -259,9 +259,8 @@ pub struct Attempt {
     pub fence: u64,
     pub outcome: Option<String>,
     pub reason: String,
-    /// When its first step started. 0 if none has.
-    #[serde(default)]
-    pub started_at: u64,
+    /// When its first step started.
+    pub started_at: Option<u64>,
     /// When its end was recorded, in milliseconds of the cluster's time. 0 before that.
     #[serde(default)]
     pub finished_at: u64,

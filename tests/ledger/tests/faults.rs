@@ -80,6 +80,7 @@ impl Year {
             disk.put(records.as_slice()).unwrap();
         }
         let at = self.cluster.now();
+        self.ledger.add_restore(crate::ledger::Restored { at, backup: state.now });
         let run_number_gaps = RunNumberGaps::estimate(&state, at.millis_since(state.now));
         let options =
             RestoreOptions { at, is_drill: false, run_number_gaps, on_disk: disk.list().unwrap(), in_bucket };

@@ -51,7 +51,16 @@ pub struct Ledger {
     /// A person allows one deployment of each of these runs.
     pub permitted: BTreeSet<RunId>,
     newest_deployed: u64,
-    numbers: BTreeSet<(&'static str, u64)>,
+    /// Each with the restore that had made the cluster which gave it out.
+    numbers: BTreeMap<(&'static str, u64), Restored>,
+    restored: Restored,
+}
+
+/// When a cluster was restored, and from the backup of which time. The first cluster has zeros.
+#[derive(Clone, Copy, Default)]
+pub struct Restored {
+    pub at: Timestamp,
+    pub backup: Timestamp,
 }
 
 /// What is missing although it has not expired, and was neither deleted nor named.
@@ -62,8 +71,14 @@ pub struct Missing {
 }
 
 impl Ledger {
+    /// A backup cannot tell how far a later restore of another backup has skipped, so those numbers may come again.
+    pub fn add_restore(&mut self, restored: Restored) {
+        self.numbers.retain(|_, earlier| earlier.at <= restored.backup || earlier.backup == restored.backup);
+        self.restored = restored;
+    }
+
     pub fn add_number(&mut self, counter: &'static str, number: u64) -> Result<(), Violation> {
-        if self.numbers.insert((counter, number)) {
+        if self.numbers.insert((counter, number), self.restored).is_none() {
             Ok(())
         } else {
             Err(Violation::NumberRepeated { number })

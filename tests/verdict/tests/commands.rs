@@ -17,7 +17,7 @@ pub const PLAYED: &str = "
     PutEnvironment RemoveEnvironment PutPolicy PutConnection RemoveConnection
     CreateToken RevokeToken CreateOwnToken RevokeOwnToken SignIn RenewPerson RemovePerson PutRole RemoveRole
     InitCluster RaiseRelease SetTime AnnounceKeys AnnounceSettings AdoptSettings
-    RegisterNode AnnounceTraits SetDrain LoseNode RemoveMember
+    RegisterNode AnnounceTraits SetDrain AbandonAttempts LoseNode RemoveMember
     PutPool RemovePool AddMachines Join LinkWorker RemoveWorker RetireMachine ForgetMachine
 ";
 

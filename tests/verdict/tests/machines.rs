@@ -9,9 +9,9 @@ use domain::{
     Resources, RunId, Timestamp, TrustLevel,
 };
 use state_machine::{
-    AddMachines, AdoptSettings, AnnounceSettings, AnnounceTraits, CancelRun, ExpireJobs, ForgetMachine, Join,
-    LinkWorker, LoseNode, NodeRegistration, PutPool, RaiseRelease, RemoveMember, RemovePool, RemoveWorker,
-    RetireMachine, SetDrain, SetTime, SubmitRun,
+    AbandonAttempts, AddMachines, AdoptSettings, AnnounceSettings, AnnounceTraits, CancelRun, ExpireJobs,
+    ForgetMachine, Join, LinkWorker, LoseNode, NodeRegistration, PutPool, RaiseRelease, RemoveMember,
+    RemovePool, RemoveWorker, RetireMachine, SetDrain, SetTime, SubmitRun,
 };
 
 use crate::cluster::digest_of;
@@ -109,6 +109,12 @@ impl World {
     fn lose(&mut self, node: NodeId) {
         for (job, _) in self.state.held_jobs(node) {
             self.model.run_mut(job.run).is_spoiled = true;
+        }
+
+        let attempts =
+            Vec::from_iter(self.state.held_jobs(node).map(|(id, job)| (job.attempt_id(id), job.fence)));
+        if !attempts.is_empty() {
+            self.must(AbandonAttempts { node, attempts, expired: None });
         }
         self.must(LoseNode { node, boot: BOOT });
     }

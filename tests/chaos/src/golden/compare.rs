@@ -89,13 +89,18 @@ fn says_more(was: &Value, is: Option<&Value>) -> bool {
     is.is_some_and(|is| was.as_str().map_or(was.is_null(), |was| is.starts_with(was)))
 }
 
-/// The leader is listed first, and another node may lead now.
+/// The leader is listed first, and another node may lead now. Releases before 0.7 listed deployments by their runs.
 fn ordered<'a>(kind: &str, body: &'a Value) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
     if kind.starts_with("GET /v1/cluster/members")
         && let Some(members) = body.to_mut()["items"].as_array_mut()
     {
         members.sort_by_key(|member| member["id"].to_string());
+    }
+    if kind.starts_with("GET /v1/deployments/")
+        && let Some(deployments) = body.to_mut()["items"].as_array_mut()
+    {
+        deployments.sort_by_key(|deployment| deployment["job"].to_string());
     }
     body
 }

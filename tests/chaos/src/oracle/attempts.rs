@@ -182,7 +182,7 @@ mod tests {
     fn job_in_a_group_may_overlap_until_its_first_step() {
         let (mut sample, run) = overlapping(Kind::Exclusive);
         sample.history.safe_job_ms = 1000;
-        sample.attempt(&run, 0, 1).started_at = 0;
+        sample.attempt(&run, 0, 1).started_at = None;
         assert_eq!(found(&sample), []);
     }
 

@@ -89,7 +89,7 @@ impl<'a> Facts<'a> {
         // Its container starts before the first step, and only that step brings the mark.
         let attempt =
             self.attempts_of(container.job()).iter().find(|attempt| attempt.id == container.attempt);
-        let is_marked = is_exclusive && attempt.is_none_or(|attempt| attempt.started_at > 0);
+        let is_marked = is_exclusive && attempt.is_none_or(|attempt| attempt.started_at.is_some());
         if is_marked { 0 } else { self.history.safe_job_ms * MILLI }
     }
 

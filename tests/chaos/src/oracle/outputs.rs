@@ -21,7 +21,7 @@ pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
             let output = facts.history.outputs.get(&attempt.id).unwrap_or(&nothing);
             // Only an attempt that never got to its first step may have no log.
             let has_container = facts.started(&job.id).any(|one| one.attempt == attempt.id);
-            if whole || output.log.is_some() || has_container && attempt.started_at > 0 {
+            if whole || output.log.is_some() || has_container && attempt.started_at.is_some() {
                 judgement.expect(Invariant::OutputExact, log(run, planned, attempt, number, output, whole));
             }
             if let Some(text) = &output.log {

@@ -247,7 +247,7 @@ impl Sample {
             node: node.clone(),
             fence,
             outcome: Some(outcome.to_owned()),
-            started_at: 1,
+            started_at: Some(1),
             // Late enough for every change that tests make to the container's end.
             finished_at: u64::from(u32::MAX),
             log_bytes: log.len() as u64,
