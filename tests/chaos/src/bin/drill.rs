@@ -46,8 +46,8 @@ enum Mode {
     },
     /// Run a job with and without a secret in its second step, and measure what the mark adds.
     Mark {
-        /// Number of runs of each, 1 to 1000.
-        #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1000))]
+        /// Number of runs of each, 1 to 10. With more, the cluster would take the pushes for a loop, and hold them.
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=10))]
         pairs: u64,
     },
 }
