@@ -180,7 +180,9 @@ fn jobs_run_as_the_configured_user_who_owns_their_checkout() {
     ];
     let (header, steps) = lines.split_at(5);
     assert_eq!(header[1], "troupe: user: 1234:4321");
-    assert_eq!(steps.iter().map(shown).collect::<Vec<_>>(), wanted);
+    let mut steps = Vec::from_iter(steps.iter().map(shown));
+    assert!(steps.remove(1).starts_with("Checking out commit "));
+    assert_eq!(steps, wanted);
     there.assert_nothing_kept();
 }
 
