@@ -89,7 +89,8 @@ async fn cleanup_outlasts_the_grace_period_until_a_cancel_is_forced() {
 
     let finished = running.end().await;
     assert_eq!((finished.outcome, finished.reason.as_str()), (Outcome::Cancelled, "cancelled by force"));
-    assert_eq!(rig.output().await, "destroyed\n");
+    let notice = "troupe: cancelled by force: the steps that clean up were skipped or killed\n";
+    assert_eq!(rig.output().await, format!("destroyed\n{notice}"));
 }
 
 /// Checks that the init ends the job when the lease runs out and the node is dead.

@@ -228,7 +228,7 @@ async fn unanswered_start_is_undone_before_the_end_is_reported() {
         slow(35, &spec(vec![run("echo begun; echo > ready; while [ -e ready ]; do sleep 0.05; done")]));
     slow.silent.send_replace(Silent { start: true, list: true, ..Silent::default() });
     let mut running = rig.begin(false);
-    says_begun(&rig).await;
+    crate::support::until("the container is there", async || processes(&slow).await == 1).await;
     running.cancel.cancel();
     slow.silence(3).await;
     assert!(running.lives.try_join_next().is_none(), "a container may be there");
@@ -237,7 +237,7 @@ async fn unanswered_start_is_undone_before_the_end_is_reported() {
     let finished = running.end().await;
     assert_eq!(processes(&slow).await, 0);
     assert_eq!(finished.outcome, Outcome::Cancelled, "{finished:?}");
-    assert!(rig.output().await.starts_with("begun\n"), "its output is in the log");
+    assert!(!rig.output().await.contains("begun"), "no step starts before the engine has answered");
 }
 
 #[tokio::test]

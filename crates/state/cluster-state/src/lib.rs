@@ -144,6 +144,7 @@ pub use waste::*;
 pub mod internals {
     pub use crate::effects::{IMAGE_ACTION, mark_effects};
     pub use crate::holds::is_condition_met;
+    pub use crate::rollback_inputs::{may_read, paths_into_needs};
     pub use crate::stated::parse_permissions;
 }
 

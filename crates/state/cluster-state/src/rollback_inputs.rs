@@ -111,7 +111,7 @@ impl ClusterState {
 }
 
 /// Returns what follows each `needs` in a text's expressions, such as `.build.outputs.digest`, in lower case.
-fn paths_into_needs(text: SpecText<'_>) -> Vec<String> {
+pub fn paths_into_needs(text: SpecText<'_>) -> Vec<String> {
     let expressions = match text {
         SpecText::Template(text) => {
             let starts = text.split("${{").skip(1);
@@ -128,7 +128,7 @@ fn paths_into_needs(text: SpecText<'_>) -> Vec<String> {
 }
 
 /// A path that ends early, as in `toJSON(needs)` or `needs[name]`, may read everything below it.
-fn may_read(path: &str, job_key: &str, output: Option<&str>) -> bool {
+pub fn may_read(path: &str, job_key: &str, output: Option<&str>) -> bool {
     let mut parts = path.split('.').skip(1).map(|part| Some(part).filter(|part| !["", "*"].contains(part)));
     let mut next = || parts.next().flatten();
 
@@ -136,27 +136,4 @@ fn may_read(path: &str, job_key: &str, output: Option<&str>) -> bool {
     next().is_none_or(|job| job_key.ends_with(job))
         && next().is_none_or(|field| field == "outputs")
         && next().zip(output).is_none_or(|(read, output)| read == output)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn output_counts_as_read_unless_the_expression_names_something_else() {
-        for (text, is_read) in [
-            ("ship ${{ Needs.Image.outputs.digest }}", true),
-            ("${{ toJSON(needs) }}", true),
-            ("${{ needs['image'].outputs.digest }}", true),
-            ("${{ join(needs.*.outputs.digest) }}", true),
-            ("${{ format('{{}}{0}', needs.image.outputs['digest']) }}", true),
-            ("${{ needs.image.outputs.time }}", false),
-            ("${{ needs.image.result }}", false),
-            ("${{ needs.other.outputs.digest }}", false),
-            ("it needs ${{ inputs.needs }}", false),
-        ] {
-            let paths = paths_into_needs(SpecText::Template(text));
-            assert_eq!(paths.iter().any(|path| may_read(path, "image", Some("digest"))), is_read, "{text}");
-        }
-    }
 }

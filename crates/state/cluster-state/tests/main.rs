@@ -4,5 +4,6 @@
 
 mod effects;
 mod holds;
+mod rollback_inputs;
 mod sharing;
 mod stated;
