@@ -49,6 +49,7 @@ fn outcome_comes_from_init_then_cause_then_exit_code() {
     assert_eq!(outcome(broken, said(Succeeded), &exit(0, false), false), Failed);
     let trouble = Some(StopCause::NodeFailure("disk full".to_owned()));
     assert_eq!(outcome(trouble, said(Succeeded), &exit(0, false), false), Lost);
+    assert_eq!(outcome(None, None, &exit(0, false), false), Lost);
     let Conclusion { outcome, reason, .. } = conclude(None, said(Failed), &exit(1, true), false, SIZE);
     assert_eq!(outcome, Failed);
     assert!(reason.contains("said") && reason.contains("64 MiB"), "{reason}");

@@ -153,6 +153,11 @@ pub fn conclude(
                 ),
             )
         }
+        // The init exits with 0 only after its last step. So the node has lost the reports, as with a restored disk.
+        (None, None, Ok(Exit { code: 0, error: None, .. })) => (
+            Outcome::Lost,
+            "its container has ended, but the node has no record of its last steps".to_owned(),
+        ),
         (None, None, Ok(Exit { code, error, .. })) => {
             let detail = error.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
             if EXTERNAL_KILL_CODES.contains(code) {
