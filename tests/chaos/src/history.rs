@@ -21,9 +21,11 @@ const LATE_END: Nanos = 3_000 * MILLI;
 
 impl History {
     /// Moves the end of each container that has succeeded back to the time that its script printed last. A node learns
-    /// from the kernel that a warm container has ended, and may go on before Docker reports it.
+    /// from the kernel that a warm container has ended, and may go on before Docker reports it. An engine that stops just
+    /// then never reports it.
     pub fn use_printed_ends(&mut self) {
-        for container in self.containers.iter_mut().filter(|container| container.exit == Some(0)) {
+        let may_have_succeeded = |container: &&mut Container| container.exit == Some(0) || container.cut_off;
+        for container in self.containers.iter_mut().filter(may_have_succeeded) {
             let log = self.outputs.get(&container.attempt).and_then(|output| output.log.as_ref());
             let printed = log.and_then(|log| work::Job::times(fixtures::without_header(log)).1);
             if let (Some(seconds), Some(started), Some(ended)) =

@@ -223,6 +223,20 @@ mod tests {
     }
 
     #[test]
+    fn end_that_a_stopped_engine_has_not_reported_is_read_from_the_output() {
+        let mut sample = Sample::new();
+        let run = sample.accepted("k", Kind::Short);
+        let container = sample.container(&run, 0, 1);
+        container.ended = container.ended.map(|at| at + 2 * SECOND);
+        container.exit = None;
+        container.cut_off = true;
+        assert_eq!(found(&sample), [Invariant::OverIsOver]);
+
+        sample.history.use_printed_ends();
+        assert_eq!(found(&sample), []);
+    }
+
+    #[test]
     fn container_without_an_attempt_is_reported() {
         let mut sample = Sample::new();
         let run = sample.accepted("k", Kind::Short);
