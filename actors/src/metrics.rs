@@ -1,14 +1,13 @@
 //! Names and descriptions of the metrics that actors record. No metric has a job or a run as a label.
 
-use attempt::metrics::{
-    ENGINE_BUDGET, ENGINE_USED, EVICTIONS, PREPARED_READY, PREPARED_REQUESTS, REPORTS_REFUSED, TRASH_DELETED,
-    TRASH_WAITING,
-};
+use attempt::metrics::{ENGINE_BUDGET, ENGINE_USED, EVICTIONS, REPORTS_REFUSED};
 use cluster_state::{ClusterState, JobCounts};
 use containers::eviction::{Kind, Reason};
 use domain::{Outcome, Timestamp};
 use forge::Forge;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use spares::metrics::{PREPARED_READY, PREPARED_REQUESTS};
+use storage::trash::{TRASH_DELETED, TRASH_WAITING};
 
 pub const PLACEMENTS: &str = "troupe_placements_total";
 pub const ATTEMPTS: &str = "troupe_attempts_total";

@@ -19,14 +19,15 @@ use actors::root::{self, ActorDependencies, Handle};
 use actors::runner::WorkflowSources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
+use attempt::Options;
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
-use attempt::{ContainerWork, Options};
 use cluster_state::ClusterState;
 use domain::{
     AttemptId, BootId, Capacity, DeliveryId, DeliveryState, Event, EventKind, JobId, NodeId, Outcome, RepoId,
     Resources, RunId, Sealed,
 };
+use executors::ContainerWork;
 use expansion::published::ActionRules;
 use fixtures::{GitServer, git};
 use futures::StreamExt;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
-use attempt::ContainerWork;
+use executors::ContainerWork;
 use tokio::sync::watch;
 use traced::blocking;
 

@@ -13,7 +13,7 @@ use actors::shells::ShellsAndStorage;
 use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
-use attempt::{self, Backend, ContainerWork, DriverOptions, LocalPeer, PeerServices};
+use attempt::{self, LocalPeer, PeerServices};
 use common::tasks::TaskBoard;
 use containers::eviction::DiskSpace;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
@@ -22,6 +22,7 @@ use domain::{
     ALL_JOBS_ATTRIBUTE, BootId, Capacity, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeId, NodeName, NodeProperties,
     REUSED_MACHINES, Resources,
 };
+use executors::{Backend, ContainerWork, DriverOptions};
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
 use forge_api::ForgeClient;

@@ -1,8 +1,8 @@
 //! Tests that deleting a workspace holds no slot, with real attempts as plain processes.
 
-use attempt::ContainerWork;
 use attempt::work::{Survivor, SurvivorsError, Task, Work};
 use containers::{ContainerEngine, FakeEngine};
+use executors::ContainerWork;
 use futures::future::BoxFuture;
 
 use super::*;

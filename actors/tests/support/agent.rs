@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use attempt::{Backend, DriverOptions};
 use containers::ContainerEngine;
+use executors::{Backend, DriverOptions};
 use fixtures::SshHost;
 use machines::{Driver, Program};
 

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use actors::replica::Replica;
 use attempt::work::{AttemptProgress, AttemptResult, Clearance, StartRefused, Task, Work};
-use attempt::{ContainerWork, DeviceKind, LocalPeer, Options, SecretSource};
+use attempt::{DeviceKind, LocalPeer, Options, SecretSource};
 use containers::{ContainerEngine, Device, DockerEngine, FakeEngine, ListedContainer};
 use domain::{
     Action, AttemptId, BootId, BuiltinAction, Capacity, DeliveryId, DeliveryState, Event, EventKind, Fence,
     JobId, JobSpec, Labels, NewJob, NewRun, NodeId, RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
     Triggers,
 };
+use executors::ContainerWork;
 use futures::StreamExt;
 use git::Mirrors;
 use replication::ClusterStorage;

@@ -25,7 +25,7 @@ pub struct Worker {
     pub node: NodeId,
     pub uplink: Arc<Uplink>,
     actors: actors::root::Handle,
-    work: attempt::ContainerWork,
+    work: executors::ContainerWork,
     process: Process,
 }
 

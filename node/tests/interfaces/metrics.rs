@@ -85,7 +85,16 @@ impl Recorder for Described {
 /// Metrics with their labels, as in `counter!(NAME, "label" => value)`: some are given only when something goes wrong.
 fn labels() -> Vec<(String, String)> {
     let mut code = String::new();
-    for krate in ["actors", "crates/interfaces/api", "crates/jobs/attempt", "node", "raft-store"] {
+    for krate in [
+        "actors",
+        "crates/interfaces/api",
+        "crates/jobs/attempt",
+        "crates/jobs/container-executor",
+        "crates/output/storage",
+        "crates/reuse/spares",
+        "node",
+        "raft-store",
+    ] {
         read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(krate).join("src"), &mut code);
     }
     let name_of = |constant: &str| {

@@ -131,9 +131,21 @@ const CONFINED: &[Confined] = &[
         why: "a worker lacks most of the state; read the `JobView`, or ask `PeerServices`",
     },
     Confined {
+        krate: "crates/jobs/container-executor",
+        pattern: r"\bClusterState\b|\.\s*state\s*\(\s*\)",
+        places: &[],
+        why: "a worker lacks most of the state; read the `JobView`, or ask `PeerServices`",
+    },
+    Confined {
+        krate: "crates/jobs/container-executor",
+        pattern: r"\b(shortcuts|is_builder)\b",
+        places: &["reuse/"],
+        why: "the plain path of a job knows no shortcut; call a function of `reuse`",
+    },
+    Confined {
         krate: "crates/jobs/attempt",
         pattern: r"\bMount\b|\.\s*(sidecars|preparing)\s*\(|\bdirectories\s*\.\s*(workspace|control|temp|staging|actions|runtimes|engine)\b",
-        places: &["agent_executor/", "container_executor/", "disk/", "job_files/"],
+        places: &["disk/", "job_files/"],
         why: "a machine may share no files with the node; use `Machine` and `JobFiles`",
     },
 ];
@@ -251,10 +263,7 @@ mod tests {
             assert!(is_reported("running/a.rs", code) && !is_reported("local_peer.rs", code), "{code}");
         }
         for code in ["Mount::writable(a, b)", "engine.sidecars()", "running.directories.workspace.clone()"] {
-            assert!(
-                is_reported("builtin/a.rs", code) && !is_reported("container_executor/a.rs", code),
-                "{code}"
-            );
+            assert!(is_reported("builtin/a.rs", code) && !is_reported("job_files/a.rs", code), "{code}");
         }
     }
 

@@ -4,13 +4,14 @@ use crate::arrows::ARROWS;
 use crate::violation::Violation;
 
 /// The folders of the product's crates, lowest first.
-const FLOORS: [&str; 11] = [
+const FLOORS: [&str; 12] = [
     "crates/base",
     "crates/state",
     "raft-store",
     "crates/events",
     "crates/output",
     "crates/intake",
+    "crates/reuse",
     "crates/jobs",
     "actors",
     "workers",

@@ -13,12 +13,12 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/cli/",
     // The loop serves one attempt, which fails or times out.
     "actors/src/runner/execution.rs",
-    "crates/jobs/attempt/src/container_executor/adopt.rs",
-    "crates/jobs/attempt/src/container_executor/docker_server.rs",
-    "crates/jobs/attempt/src/container_executor/machine.rs",
-    "crates/jobs/attempt/src/container_executor/requests.rs",
-    "crates/jobs/attempt/src/container_executor/services.rs",
-    "crates/jobs/attempt/src/container_executor/work_link.rs",
+    "crates/jobs/container-executor/src/adopt.rs",
+    "crates/jobs/container-executor/src/docker_server.rs",
+    "crates/jobs/container-executor/src/machine.rs",
+    "crates/jobs/container-executor/src/requests.rs",
+    "crates/jobs/container-executor/src/services.rs",
+    "crates/jobs/container-executor/src/work_link.rs",
     "crates/jobs/attempt/src/disk/guard.rs",
     "crates/jobs/attempt/src/inputs/",
     "crates/jobs/attempt/src/published/",
@@ -53,7 +53,7 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/watchdog.rs",
     // The module beside it records the result.
     "actors/src/forges/outbox/mod.rs",
-    "crates/jobs/attempt/src/container_executor/prepared/warm_directory.rs",
+    "crates/jobs/container-executor/src/prepared/warm_directory.rs",
 ];
 
 /// Reports a file that loops, waits and logs an error, but names no `Task`.

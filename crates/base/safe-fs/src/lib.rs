@@ -13,6 +13,7 @@ mod overlays;
 mod parallel;
 mod passage;
 mod remove;
+pub mod space;
 mod usage;
 
 use std::ffi::{CStr, OsStr};

@@ -9,11 +9,11 @@ use domain::Outcome;
 use storage::logs;
 
 /// Delay before retrying a request that the executor did not answer.
-pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);
+pub const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Create this where the cause is known. Callers then pass it on, and need not guess whether another node would do better.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AttemptError {
+pub enum AttemptError {
     /// The job asks for something that would fail on any node.
     #[error("{0}")]
     Job(#[source] Cause),
@@ -35,20 +35,20 @@ pub(crate) enum AttemptError {
 }
 
 impl AttemptError {
-    pub(crate) fn job(cause: impl Into<Cause>) -> Self {
+    pub fn job(cause: impl Into<Cause>) -> Self {
         Self::Job(cause.into())
     }
 
-    pub(crate) fn node(cause: impl Into<Cause>) -> Self {
+    pub fn node(cause: impl Into<Cause>) -> Self {
         Self::Node(cause.into())
     }
 
     /// Returns the error for one of the attempt's directories that the node cannot write.
-    pub(crate) fn cannot_prepare(directory: &Path, error: io::Error) -> Self {
+    pub fn cannot_prepare(directory: &Path, error: io::Error) -> Self {
         Self::node(with_context(format!("cannot prepare {}", directory.display()), error))
     }
 
-    pub(crate) fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> Outcome {
         match self {
             Self::Job(_) => Outcome::Failed,
             Self::Node(_) | Self::Killed | Self::ContainerGone => Outcome::Lost,

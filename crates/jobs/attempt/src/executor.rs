@@ -22,7 +22,7 @@ use crate::steps::outcome::Conclusion;
 use crate::work::Task;
 
 /// The phases of an attempt on a [`Machine`]. Only [`crate::running`] calls these.
-pub(crate) trait MachineLifecycle: Machine {
+pub trait MachineLifecycle: Machine {
     /// Comes before every other call but [`Machine::destroy`]. Creates the machine, if the layout depends on it.
     fn open<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>>;
 
@@ -48,7 +48,7 @@ pub(crate) trait MachineLifecycle: Machine {
     ) -> BoxFuture<'a, Conclusion>;
 }
 
-pub(crate) trait PreparedMachine: Send {
+pub trait PreparedMachine: Send {
     /// Starts the job's services and its init. The time that the job has `waited` since the preparation does not count
     /// towards its limit. After an error the machine may exist all the same.
     fn start<'r>(
@@ -61,19 +61,19 @@ pub(crate) trait PreparedMachine: Send {
 }
 
 /// What a running machine tells its attempt.
-pub(crate) struct MachineEvents<'a> {
+pub struct MachineEvents<'a> {
     /// Completes when the init has ended.
-    pub(crate) ended: BoxFuture<'a, Result<Exit, MachineError>>,
+    pub ended: BoxFuture<'a, Result<Exit, MachineError>>,
     /// Completes when none of the job's processes is left, which can be before `ended`. May never complete.
-    pub(crate) processes_ended: BoxFuture<'a, ()>,
+    pub processes_ended: BoxFuture<'a, ()>,
     /// Yields when the spool may hold events other than output. Never ends. The job can cause any number of these.
-    pub(crate) wakeups: BoxStream<'static, ()>,
-    pub(crate) notices: mpsc::UnboundedReceiver<MachineNotice>,
+    pub wakeups: BoxStream<'static, ()>,
+    pub notices: mpsc::UnboundedReceiver<MachineNotice>,
     /// The tasks that serve the job.
-    pub(crate) tasks: JoinSet<()>,
+    pub tasks: JoinSet<()>,
 }
 
-pub(crate) enum MachineNotice {
+pub enum MachineNotice {
     /// A line for the job's log.
     Note(String),
     /// This node cannot give the job what it needs, but another may.

@@ -15,7 +15,7 @@ pub const REFUSED_SIGNALS_REMEDY: &str = "if the host uses AppArmor, install Doc
      kernel.apparmor_restrict_unprivileged_unconfined=0";
 
 /// Returns the name by which people know an image.
-pub(crate) fn image_name(image: &str) -> String {
+pub fn image_name(image: &str) -> String {
     match ImageTag::of_variant(image) {
         Some(tag) => {
             format!("{NAME_PREFIX}{} (built {})", tag.name, text::relative(tag.built_at.0, clock::now().0))
@@ -25,7 +25,7 @@ pub(crate) fn image_name(image: &str) -> String {
 }
 
 /// Returns None if the job has what the line asks for.
-pub(crate) fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<String> {
+pub fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<String> {
     match lack {
         Lack::Tool(tool) => Some(tool_remedy(tool, inputs)),
         Lack::Docker => match cluster_state::docker_access(repo, &inputs.event) {
@@ -50,7 +50,7 @@ pub(crate) fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<Str
 }
 
 /// Returns the difference from a plain machine that a failed service's output points to.
-pub(crate) fn service_remedy(output: &str, inputs: &JobInputs) -> Option<String> {
+pub fn service_remedy(output: &str, inputs: &JobInputs) -> Option<String> {
     output.lines().rev().find_map(|line| explain_difference(Difference::from_line(line)?, inputs))
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use attempt::internals::directories::{AttemptDirectory, PauseRecord, clear, list_prepared};
 use attempt::internals::stored::VARIABLES;
-use attempt::internals::trash::Trash;
 use domain::{AttemptId, Fence, JobId, RunId};
 use job_protocol::permit::Permit;
+use storage::trash::Trash;
 
 const PERMIT: Permit = Permit { until_ms: 5, paused_ms: 0 };
 const ATTEMPT: AttemptId = AttemptId { job: JobId { run: RunId(9), index: 3 }, number: 2 };

@@ -3,7 +3,10 @@
 pub mod artifacts;
 pub mod blobs;
 pub mod caches;
+pub mod hashes;
 pub mod kept_directories;
 pub mod logs;
 pub mod materials;
 pub mod snapshots;
+pub mod symlinks;
+pub mod trash;

@@ -3,5 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod artifact_packs;
+mod hashes;
 mod logs;
 mod logs_sealed;
+mod symlinks;
+mod trash;

@@ -18,52 +18,52 @@ use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 use crate::job_files::JobFiles;
 use crate::machine::{InitMessage, Machine};
-use crate::node::payoffs::AttemptPayoffs;
 use crate::node::services::NodeServices;
 use crate::published::provider::ActionProvider;
-use crate::shortcuts::{self, Denial, Shortcut, Stamp};
 use crate::steps::log_pump::LogPump;
 use crate::work::Task;
 use network_watch::AttemptNetwork;
 use permit::PermitWriter;
+use shortcuts::node_payoffs::AttemptPayoffs;
+use shortcuts::{Denial, Shortcut, Stamp};
 use timing::Stopwatch;
 
-pub(crate) struct RunningAttempt {
-    pub(crate) node: Arc<NodeServices>,
-    pub(crate) task: Task,
+pub struct RunningAttempt {
+    pub node: Arc<NodeServices>,
+    pub task: Task,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) files: Arc<JobFiles>,
-    pub(crate) inputs: JobInputs,
+    pub inputs: JobInputs,
     /// Marks the work that the job keeps for later jobs.
-    pub(crate) stamp: Result<Stamp, Denial>,
-    pub(crate) payoffs: AttemptPayoffs,
-    pub(crate) layer_use: Arc<parking_lot::Mutex<domain::LayerUse>>,
-    pub(crate) directories: AttemptDirectory,
+    pub stamp: Result<Stamp, Denial>,
+    pub payoffs: AttemptPayoffs,
+    pub layer_use: Arc<parking_lot::Mutex<domain::LayerUse>>,
+    pub directories: AttemptDirectory,
     pub(crate) disk: Arc<WatchedAttempt>,
     /// False once the job's files were deleted, because they filled a disk.
-    pub(crate) has_files: bool,
-    pub(crate) log: LogPump,
-    pub(crate) network: AttemptNetwork,
-    pub(crate) permits: PermitWriter,
+    pub has_files: bool,
+    pub log: LogPump,
+    pub network: AttemptNetwork,
+    pub permits: PermitWriter,
     /// The pause times that were stored before this node restarted.
     pub(crate) pause_record: PauseRecord,
     /// Whether the executor was asked to start the machine. If so, the machine may exist even if the request
     /// failed.
     pub(crate) start_requested: bool,
-    pub(crate) stopwatch: Stopwatch,
+    pub stopwatch: Stopwatch,
 }
 
-pub(crate) fn container_lease(task: &Task) -> Lease {
+pub fn container_lease(task: &Task) -> Lease {
     Lease { until: task.lease.clone(), kill: task.kill.clone() }
 }
 
 impl RunningAttempt {
-    pub(crate) fn action_provider(&self) -> ActionProvider {
+    pub fn action_provider(&self) -> ActionProvider {
         ActionProvider::new(&self.node, &self.machine, &self.files, &self.inputs)
     }
 
     /// Returns the stamp of the earlier work that the job may take.
-    pub(crate) fn check_shortcut(&self, shortcut: Shortcut) -> Result<Stamp, Denial> {
+    pub fn check_shortcut(&self, shortcut: Shortcut) -> Result<Stamp, Denial> {
         shortcuts::check(&self.node.replica.view(), self.task.attempt.job, shortcut)?;
         self.payoffs.check(shortcut)?;
         self.stamp.clone()
@@ -81,7 +81,7 @@ impl RunningAttempt {
     }
 
     /// Sends a message to the init. On failure, logs a warning and returns false.
-    pub(crate) fn send_to_init(&self, message: InitMessage) -> bool {
+    pub fn send_to_init(&self, message: InitMessage) -> bool {
         let sent = self.machine.send(&message);
         if let Err(error) = &sent {
             tracing::warn!(attempt = %self.task.attempt, ?message, %error, "cannot send a command to the init of an attempt");
@@ -91,13 +91,13 @@ impl RunningAttempt {
 
     /// Returns the job's time limit. Preparation before the first step gets a separate limit of the same
     /// length.
-    pub(crate) fn time_limit(&self) -> Duration {
+    pub fn time_limit(&self) -> Duration {
         Duration::from_secs(u64::from(self.inputs.spec.timeout_seconds))
     }
 
     /// Runs a preparation task, and ends the attempt as timed out if `deadline` passes. `activity` completes
     /// the message "timed out ...".
-    pub(crate) async fn with_deadline<T>(
+    pub async fn with_deadline<T>(
         &self,
         deadline: Instant,
         activity: &str,
@@ -114,7 +114,7 @@ impl RunningAttempt {
     }
 
     /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed, or has filled a disk.
-    pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, AttemptError> {
+    pub async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, AttemptError> {
         tokio::select! {
             done = self.unless_killed(work) => done,
             () = self.task.cancel.cancelled() => Err(AttemptError::Cancelled),
@@ -123,7 +123,7 @@ impl RunningAttempt {
 
     /// Like [`Self::unless_ended`], for a job whose first step may run already. A cancel must then go through the
     /// init, so that the steps with `always()` run.
-    pub(crate) async fn unless_killed<T>(&self, work: impl Future<Output = T>) -> Result<T, AttemptError> {
+    pub async fn unless_killed<T>(&self, work: impl Future<Output = T>) -> Result<T, AttemptError> {
         tokio::select! {
             done = work => Ok(done),
             () = self.task.kill.cancelled() => Err(AttemptError::Killed),

@@ -33,12 +33,12 @@ const MAX_ANNOTATED: usize = 10;
 pub(crate) const LOST_RULES: &str = "the node's firewall rules are missing, unreadable or behind another program's, so this job's network may have been open for a while";
 
 #[derive(Default)]
-pub(crate) struct AttemptNetwork {
+pub struct AttemptNetwork {
     /// None if no guard watches the attempt.
     watch: Option<NetworkWatch>,
     engine: Option<Arc<dyn ContainerEngine>>,
     /// The rules that are in force.
-    pub(crate) rules: NetworkRules,
+    pub rules: NetworkRules,
     /// Each says why a rule is not in force.
     warnings: Vec<String>,
     /// Whether the attempt may have had a container.
@@ -132,7 +132,7 @@ impl AttemptNetwork {
         Ok(())
     }
 
-    pub(crate) fn is_restricted(&self) -> bool {
+    pub fn is_restricted(&self) -> bool {
         self.watch.as_ref().is_some_and(NetworkWatch::is_restricted)
     }
 
@@ -192,11 +192,11 @@ impl AttemptNetwork {
     }
 
     /// A service can connect before its addresses are known. No step runs yet, so those contacts must be its own.
-    pub(crate) fn begin_service(&self, name: &str) {
+    pub fn begin_service(&self, name: &str) {
         self.watch.iter().for_each(|watch| watch.set_origin(ContactOrigin::Service(name.to_owned())));
     }
 
-    pub(crate) fn add_service(&mut self, name: &str, addresses: Vec<IpAddr>) {
+    pub fn add_service(&mut self, name: &str, addresses: Vec<IpAddr>) {
         if let Some(watch) = &self.watch {
             addresses.into_iter().for_each(|address| watch.add_service(address, name.to_owned()));
         }

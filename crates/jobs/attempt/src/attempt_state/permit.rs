@@ -15,7 +15,7 @@ use tracing::Instrument;
 use crate::machine::{InitMessage, Machine, RunPermit};
 
 /// Rewrites an attempt's permit at each renewal of the lease, until this value is dropped.
-pub(crate) struct PermitWriter {
+pub struct PermitWriter {
     permit: Arc<CurrentPermit>,
     _renewals: JoinSet<()>,
 }
@@ -70,7 +70,7 @@ impl PermitWriter {
     }
 
     /// Writes the permit again. Logs a warning if that fails.
-    pub(crate) async fn rewrite(&self) {
+    pub async fn rewrite(&self) {
         self.set_paused_total(self.paused_total()).await;
     }
 
@@ -90,7 +90,7 @@ impl PermitWriter {
         blocking(move || permit.write()).await
     }
 
-    pub(crate) fn current(&self) -> RunPermit {
+    pub fn current(&self) -> RunPermit {
         self.permit.current()
     }
 }

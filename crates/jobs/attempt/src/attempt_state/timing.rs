@@ -9,7 +9,7 @@ use workflow::setup::Setup;
 use crate::inputs::job::JobInputs;
 use crate::steps::driver::StepDriver;
 
-pub(crate) struct Stopwatch {
+pub struct Stopwatch {
     last: Timestamp,
     phases: Vec<(Phase, u32)>,
 }
@@ -20,7 +20,7 @@ impl Stopwatch {
     }
 
     /// Adds the time since the last lap to a phase.
-    pub(crate) fn lap(&mut self, phase: Phase) {
+    pub fn lap(&mut self, phase: Phase) {
         self.lap_at(phase, clock::now());
     }
 

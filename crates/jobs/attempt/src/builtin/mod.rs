@@ -4,12 +4,12 @@ mod access;
 pub(crate) mod artifacts;
 mod cache;
 pub(crate) mod checkout;
-pub(crate) mod credentials;
+pub mod credentials;
 mod download;
-pub(crate) mod error;
+pub mod error;
 mod fork_guard;
 pub(crate) mod git_logins;
-pub(crate) mod inputs;
+pub mod inputs;
 mod recorded_checkout;
 mod source_trust;
 mod upload;
@@ -24,7 +24,7 @@ use crate::steps::results::BuiltinOutput;
 use error::StepError;
 
 /// Runs a built-in action.
-pub(crate) async fn run(
+pub async fn run(
     ctx: &StepContext,
     files: &Arc<JobFiles>,
     what: BuiltinAction,

@@ -14,10 +14,10 @@ use super::directories::AttemptDirectory;
 const FILE: &str = "checked-out";
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct CheckedOut {
+pub struct CheckedOut {
     /// Relative to the workspace.
-    pub(crate) path: String,
-    pub(crate) index: FileIndex,
+    pub path: String,
+    pub index: FileIndex,
 }
 
 impl CheckedOut {
@@ -36,12 +36,12 @@ impl CheckedOut {
     }
 
     /// Returns when the checkout had ended, by the clock of the file system. Returns None if the set-up has none. Blocking.
-    pub(crate) fn time(directories: &AttemptDirectory) -> Option<SystemTime> {
+    pub fn time(directories: &AttemptDirectory) -> Option<SystemTime> {
         fs::metadata(directories.staging.join(FILE)).and_then(|found| found.modified()).ok()
     }
 
     /// Returns None if the set-up has no checkout.
-    pub(crate) async fn read(directories: &AttemptDirectory) -> io::Result<Option<Self>> {
+    pub async fn read(directories: &AttemptDirectory) -> io::Result<Option<Self>> {
         let file = directories.staging.join(FILE);
         blocking(move || match fs::read(file) {
             Ok(bytes) => Ok(Some(codec::decode(&bytes, bytes.len())?)),

@@ -24,29 +24,29 @@ use storage::materials::MaterialLog;
 use tokio::net::unix::pipe;
 
 use super::stored::{NETWORK_PROGRESS, NETWORK_RULES, RENEWED_TOKENS, TOKEN, VARIABLES};
-use super::trash::Trash;
+use storage::trash::Trash;
 
 /// The control directory's path in the container.
-pub(crate) const CONTROL_MOUNT: &str = "/troupe";
+pub const CONTROL_MOUNT: &str = "/troupe";
 /// The temporary folder of a job without GitHub's paths, such as an ad hoc job, and in the container of an engine.
-pub(crate) const TEMP_MOUNT: &str = "/troupe/temp";
+pub const TEMP_MOUNT: &str = "/troupe/temp";
 
 /// The workspace and its parent in the container of an engine, at paths that do not depend on the repository.
-pub(crate) const WORKSPACE_MOUNT: &str = "/troupe/workspace";
-pub(crate) const WORKSPACE_PARENT_MOUNT: &str = "/troupe/around";
+pub const WORKSPACE_MOUNT: &str = "/troupe/workspace";
+pub const WORKSPACE_PARENT_MOUNT: &str = "/troupe/around";
 
 /// The container directory that holds the job's published actions.
-pub(crate) const ACTIONS_MOUNT: &str = "/troupe/actions";
+pub const ACTIONS_MOUNT: &str = "/troupe/actions";
 
 /// The container directory that holds Node.js, with one `nodeVERSION` subdirectory per version.
-pub(crate) const RUNTIMES_MOUNT: &str = "/troupe/runtimes";
+pub const RUNTIMES_MOUNT: &str = "/troupe/runtimes";
 
 /// Marks in [`AttemptDirectory::engine`] that the node has begun to start a rootless engine.
 const ROOTLESS_ENGINE_FILE: &str = "rootless";
 /// The file from which steps read the event's payload.
 const EVENT_FILE: &str = "event.json";
-pub(crate) const PLAN_FILE: &str = "plan";
-pub(crate) const MACHINE_FILE: &str = "machine";
+pub const PLAN_FILE: &str = "plan";
+pub const MACHINE_FILE: &str = "machine";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
 const PAUSE_FILE: &str = "paused";
@@ -68,19 +68,19 @@ pub struct AttemptDirectory {
     pub root: PathBuf,
     pub control: PathBuf,
     /// Kept outside of the control directory, but mounted into it for the init.
-    pub(crate) permit: PathBuf,
+    pub permit: PathBuf,
     pub(crate) event: PathBuf,
-    pub(crate) temp: PathBuf,
+    pub temp: PathBuf,
     pub workspace: PathBuf,
     /// The job sees this directory as its workspace's parent. The node never reads its contents.
-    pub(crate) workspace_parent: PathBuf,
-    pub(crate) staging: PathBuf,
+    pub workspace_parent: PathBuf,
+    pub staging: PathBuf,
     /// The files of actions from other repositories.
-    pub(crate) actions: PathBuf,
+    pub actions: PathBuf,
     /// The Node.js runtimes that the actions need, or links to them.
-    pub(crate) runtimes: PathBuf,
+    pub runtimes: PathBuf,
     /// What the node shares with the container of the job's Docker engine, such as its socket.
-    pub(crate) engine: PathBuf,
+    pub engine: PathBuf,
     /// Files of the job's cache and artifact services, which start before the other directories are prepared.
     pub(crate) toolkit: PathBuf,
     pub spool: PathBuf,
@@ -113,23 +113,23 @@ impl AttemptDirectory {
         [control, workspace, workspace_parent, staging, temp, actions, runtimes, engine]
     }
 
-    pub(crate) fn event_mount(&self) -> Mount {
+    pub fn event_mount(&self) -> Mount {
         Mount::writable(self.event.clone(), format!("{CONTROL_MOUNT}/{EVENT_FILE}"))
     }
 
     /// Returns the home directory that container steps share. The job's own container cannot replace it with
     /// a symlink.
-    pub(crate) fn step_home(&self) -> PathBuf {
+    pub fn step_home(&self) -> PathBuf {
         self.staging.join("home")
     }
 
     /// Returns whether release 0.6 has prepared the attempt. Its containers then also have the workspace at `/workspace`.
-    pub(crate) fn has_second_paths(&self) -> bool {
+    pub fn has_second_paths(&self) -> bool {
         !self.staging.join(SINGLE_PATHS_FILE).exists()
     }
 
     /// Returns the read-only mount through which the init reads the permit.
-    pub(crate) fn permit_mount(&self) -> Mount {
+    pub fn permit_mount(&self) -> Mount {
         Mount::read_only(self.permit.clone(), format!("{CONTROL_MOUNT}/{}", permit::FILE))
     }
 
@@ -140,7 +140,7 @@ impl AttemptDirectory {
     }
 
     /// Marks the directory as this attempt's, so that a restarted node cleans it up. Blocking.
-    pub(crate) fn write_fence(&self, attempt: AttemptId, fence: Fence) -> io::Result<()> {
+    pub fn write_fence(&self, attempt: AttemptId, fence: Fence) -> io::Result<()> {
         fs::write(self.root.join(FENCE_FILE), format!("{attempt} {fence}"))
     }
 
@@ -189,7 +189,7 @@ impl AttemptDirectory {
     }
 
     /// Creates the directories for copies of the files on a driver's machine. Removes what an earlier try left. Blocking.
-    pub(crate) fn create_copies(&self) -> io::Result<()> {
+    pub fn create_copies(&self) -> io::Result<()> {
         remove_file(&self.root.join(MACHINE_FILE))?;
         self.job_directories().into_iter().try_for_each(|directory| {
             safe_fs::remove_tree(directory)?;
@@ -221,7 +221,7 @@ impl AttemptDirectory {
 
     /// Writes an order for the init. One that is just starting looks for the first order itself, so the file must appear
     /// whole. Blocking.
-    pub(crate) fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
+    pub fn write_order(&self, number: u32, order: &Order) -> io::Result<()> {
         let path = self.control.join(Order::file_name(number));
         let partial = path.with_extension("part");
         remove_file(&partial)?;
@@ -234,14 +234,14 @@ impl AttemptDirectory {
 
     /// Opens the FIFO through which the init wakes the node for events other than output. Needs a Tokio
     /// runtime.
-    pub(crate) fn open_wakeup_fifo(&self) -> io::Result<pipe::Receiver> {
+    pub fn open_wakeup_fifo(&self) -> io::Result<pipe::Receiver> {
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let fifo = File::from(rustix::fs::open(self.control.join(WAKEUP_FIFO), flags, Mode::empty())?);
         pipe::Receiver::from_file(fifo)
     }
 
     /// Creates a FIFO in the control directory of a running job, and opens both of its ends without blocking.
-    pub(crate) fn create_fifo(&self, name: &str) -> io::Result<File> {
+    pub fn create_fifo(&self, name: &str) -> io::Result<File> {
         let path = self.control.join(name);
         rustix::fs::mknodat(rustix::fs::CWD, &path, FileType::Fifo, Mode::from(0o600), 0)?;
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
@@ -256,7 +256,7 @@ impl AttemptDirectory {
 
     /// Returns the job's user and group ids on this machine, or `None` if the job runs as this process's user. Fails
     /// until the init has started.
-    pub(crate) async fn owner(&self) -> io::Result<Option<(u32, u32)>> {
+    pub async fn owner(&self) -> io::Result<Option<(u32, u32)>> {
         // The init created the spool as the job's user.
         let spool = tokio::fs::symlink_metadata(&self.spool).await.map_err(|error| {
             let context = format!("cannot find the job's user from {}", self.spool.display());
@@ -266,21 +266,21 @@ impl AttemptDirectory {
     }
 
     /// Returns whether the attempt may have a container with a rootless engine.
-    pub(crate) fn has_rootless_engine(&self) -> bool {
+    pub fn has_rootless_engine(&self) -> bool {
         self.engine.join(ROOTLESS_ENGINE_FILE).exists()
     }
 
-    pub(crate) fn mark_rootless_engine(&self) -> io::Result<()> {
+    pub fn mark_rootless_engine(&self) -> io::Result<()> {
         File::create(self.engine.join(ROOTLESS_ENGINE_FILE)).map(drop)
     }
 
-    pub(crate) fn docker_socket(&self) -> PathBuf {
+    pub fn docker_socket(&self) -> PathBuf {
         self.engine.join(docker_wire::SOCKET)
     }
 
     /// Links the socket at which the init listens for Docker's clients to [`Self::docker_socket`], where the job
     /// cannot replace it before it is mounted.
-    pub(crate) fn link_docker_socket(&self) -> io::Result<()> {
+    pub fn link_docker_socket(&self) -> io::Result<()> {
         let link = self.docker_socket();
         remove_file(&link)?;
         fs::hard_link(self.control.join(docker_wire::SOCKET), &link)?;
@@ -297,35 +297,35 @@ impl AttemptDirectory {
     }
 
     /// Returns whether a process has the control FIFO open for reading, as the init does until it exits.
-    pub(crate) fn is_init_listening(&self) -> bool {
+    pub fn is_init_listening(&self) -> bool {
         let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         rustix::fs::open(self.control.join("control"), flags, Mode::empty()).err()
             != Some(rustix::io::Errno::NXIO)
     }
 
     /// Makes the init trace the steps. Call before the container starts. Blocking.
-    pub(crate) fn create_trace(&self) -> io::Result<()> {
+    pub fn create_trace(&self) -> io::Result<()> {
         File::create(self.control.join(trace::FILE))?.set_permissions(Permissions::from_mode(0o666))
     }
 
     /// Opens a file that the init has written, and that the job may have replaced.
-    pub(crate) fn open_control_file(&self, name: &str) -> io::Result<File> {
+    pub fn open_control_file(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         Ok(File::from(rustix::fs::open(self.control.join(name), flags, Mode::empty())?))
     }
 
     /// Returns the root directory of a rootless engine to which the node lends layers. Other engines have a volume.
-    pub(crate) fn engine_root(&self) -> PathBuf {
+    pub fn engine_root(&self) -> PathBuf {
         self.staging.join("engine-root")
     }
 
     /// Returns where a snapshot's trees are, unpacked, until they are moved into the job's directories.
-    pub(crate) fn snapshot_trees(&self) -> PathBuf {
+    pub fn snapshot_trees(&self) -> PathBuf {
         self.staging.join("snapshot")
     }
 
     /// Overwrites the permit. Blocking.
-    pub(crate) fn write_permit(&self, permit: Permit) -> io::Result<()> {
+    pub fn write_permit(&self, permit: Permit) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(&self.permit, flags, Mode::empty())?);
         file.write_all_at(&permit.encode(), 0)
@@ -380,7 +380,7 @@ fn parse_fence_file(text: &str) -> Option<(AttemptId, Fence)> {
 }
 
 /// Moves an attempt's directories to the trash. Returns false if they belong to another attempt. Blocking.
-pub(crate) fn discard(root: &Path, fence: Fence, trash: &Trash) -> io::Result<bool> {
+pub fn discard(root: &Path, fence: Fence, trash: &Trash) -> io::Result<bool> {
     let stored = match fs::read_to_string(root.join(FENCE_FILE)) {
         Ok(text) => parse_fence_file(&text),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,

@@ -34,7 +34,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Attempts = Vec<Arc<WatchedAttempt>>;
 
-pub(crate) struct DiskGuard {
+pub struct DiskGuard {
     node: NodeName,
     disks: Arc<Disks>,
     /// None on a node with a driver.
@@ -173,7 +173,7 @@ impl DiskGuard {
     }
 
     /// Measures the disks that attempts write to.
-    pub(crate) fn spaces(&self) -> impl Iterator<Item = DiskSpace> {
+    pub fn spaces(&self) -> impl Iterator<Item = DiskSpace> {
         self.disks.read().into_iter().map(|reading| reading.space)
     }
 
@@ -197,7 +197,7 @@ impl DiskGuard {
         }
     }
 
-    pub(crate) async fn run(&self) -> Infallible {
+    pub async fn run(&self) -> Infallible {
         let find_engine = async {
             let Some(executor) = &self.executor else { return self.disks.engine.get_or_init(Vec::new) };
             loop {

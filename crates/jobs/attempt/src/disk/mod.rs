@@ -15,11 +15,8 @@
 
 pub(crate) mod blame;
 pub(crate) mod budget;
-pub(crate) mod checked_out;
-pub(crate) mod directories;
+pub mod checked_out;
+pub mod directories;
 pub(crate) mod guard;
-pub(crate) mod hashes;
 pub(crate) mod stored;
-pub(crate) mod symlinks;
-pub(crate) mod trash;
 pub(crate) mod watched;

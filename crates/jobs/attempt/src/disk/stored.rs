@@ -22,7 +22,7 @@ pub(crate) const NETWORK_RULES: &str = "network-rules.json";
 pub(crate) const NETWORK_PROGRESS: &str = "network-progress.json";
 
 /// Reads a stored value. Returns `None` if the file does not exist.
-pub(crate) fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Result<Option<T>> {
+pub fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Result<Option<T>> {
     match fs::read(attempt.join(file)) {
         Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -31,7 +31,7 @@ pub(crate) fn read<T: DeserializeOwned>(attempt: &Path, file: &str) -> io::Resul
 }
 
 /// Stores a value atomically, in a file that only this process's user can read.
-pub(crate) fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::Result<()> {
+pub fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::Result<()> {
     let new = write_temporary(attempt, value)?;
     new.as_file().sync_data()?;
     new.persist(attempt.join(file))?;

@@ -3,7 +3,7 @@
 use cluster_state::JobView;
 use domain::{Event, EventKind, JobId, JobSpec, Resource, StepSpec};
 
-use crate::shortcuts::{self, Shortcut};
+use shortcuts::Shortcut;
 
 /// Each tool with the words by which a job shows that it caches it in its own way. Bazel's sandbox breaks ccache.
 /// Turborepo's keys omit a `.env` file that a step writes.

@@ -19,32 +19,32 @@ pub struct JobContainers {
     /// Options and volumes of the job's own container.
     pub extras: ContainerExtras,
     /// Additional mounts of the workspace in the job's own container.
-    pub(crate) folders: Vec<WorkspaceVolume>,
+    pub folders: Vec<WorkspaceVolume>,
     /// The limits of the job's own container, and of each container step.
     pub resources: Resources,
     /// Credentials for the image of the job's own container.
     pub credentials: Option<(String, String)>,
     /// None for ad hoc jobs and for those that build a snapshot.
-    pub(crate) docker: Option<DockerAccess>,
+    pub docker: Option<DockerAccess>,
     /// A rootful Docker engine for the job alone.
-    pub(crate) engine: Option<JobEngine>,
+    pub engine: Option<JobEngine>,
     /// Named volumes that start empty and end with the job, because the run may not share volumes.
     pub(crate) temporary_volumes: BTreeSet<String>,
     /// Where the named volumes come from. None for an ad hoc job.
-    pub(crate) volume_set: Option<VolumeSet>,
+    pub volume_set: Option<VolumeSet>,
     pub services: Vec<ServiceContainer>,
     /// True if the job names no container. Its services must then be reachable at `localhost`, as if the job
     /// ran on the Docker host.
-    pub(crate) is_on_host: bool,
+    pub is_on_host: bool,
 }
 
 #[derive(Debug, Clone)]
 pub struct ServiceContainer {
-    pub(crate) name: String,
-    pub(crate) container: Container,
-    pub(crate) extras: ContainerExtras,
-    pub(crate) folders: Vec<WorkspaceVolume>,
-    pub(crate) resources: Resources,
+    pub name: String,
+    pub container: Container,
+    pub extras: ContainerExtras,
+    pub folders: Vec<WorkspaceVolume>,
+    pub resources: Resources,
     /// Each service port, paired with the `localhost` port at which the job reaches it.
     pub ports: Vec<(ServicePort, u16)>,
 }
@@ -165,11 +165,11 @@ impl JobContainers {
         lines
     }
 
-    pub(crate) fn service_folders(&self) -> Vec<WorkspaceVolume> {
+    pub fn service_folders(&self) -> Vec<WorkspaceVolume> {
         self.services.iter().flat_map(|service| service.folders.clone()).collect()
     }
 
-    pub(crate) fn may_use_docker(&self) -> bool {
+    pub fn may_use_docker(&self) -> bool {
         matches!(self.docker, Some(DockerAccess::Rootful | DockerAccess::Rootless))
     }
 
@@ -248,7 +248,7 @@ fn parse_extras(
     Ok(extras)
 }
 
-pub(crate) fn credentials(container: &Container) -> Option<(String, String)> {
+pub fn credentials(container: &Container) -> Option<(String, String)> {
     let (user, password) = &container.credentials;
     (!user.is_empty() || !password.is_empty()).then(|| container.credentials.clone())
 }
@@ -264,9 +264,9 @@ pub(crate) fn docker_host_variable() -> (String, String) {
 
 /// Settings for the container that runs the job's Docker engine.
 #[derive(Debug, Clone)]
-pub(crate) struct JobEngine {
-    pub(crate) extras: ContainerExtras,
-    pub(crate) resources: Resources,
+pub struct JobEngine {
+    pub extras: ContainerExtras,
+    pub resources: Resources,
 }
 
 impl JobEngine {

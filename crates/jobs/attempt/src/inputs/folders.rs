@@ -13,11 +13,11 @@ use domain::Container;
 use crate::machine::workspace::Workspace;
 
 #[derive(Debug, Clone)]
-pub(crate) struct WorkspaceVolume {
+pub struct WorkspaceVolume {
     /// Relative to the workspace. Empty for the whole workspace.
-    pub(crate) path: PathBuf,
-    pub(crate) to: String,
-    pub(crate) read_only: bool,
+    pub path: PathBuf,
+    pub to: String,
+    pub read_only: bool,
 }
 
 impl WorkspaceVolume {

@@ -72,7 +72,7 @@ pub(super) fn patience(state: &JobView, own: JobId) -> Option<Duration> {
 
 /// Asks for a token until the forge gives or refuses one, or an outage has lasted too long. Also returns the last reason
 /// for which it has waited.
-pub(crate) async fn request(
+pub async fn request(
     peer: &dyn PeerServices,
     attempt: AttemptId,
     patience: Duration,

@@ -79,7 +79,7 @@ pub(crate) fn required_rule(
 }
 
 /// Returns whether the planner may give this node jobs with a list that blocks.
-pub(crate) fn takes_restricted_jobs(node: &NodeServices, engine: &dyn ContainerEngine) -> bool {
+pub fn takes_restricted_jobs(node: &NodeServices, engine: &dyn ContainerEngine) -> bool {
     node.options.is_for_local_run || engine.enforces_network_rules() && encrypted_proxies().next().is_none()
 }
 
@@ -87,11 +87,7 @@ pub(crate) fn encrypted_proxies() -> impl Iterator<Item = &'static Url> {
     egress::network().proxies().filter(|url| url.scheme() == "https")
 }
 
-pub(crate) async fn read(
-    node: &NodeServices,
-    job: JobId,
-    rules: NetworkRules,
-) -> Result<Settings, AttemptError> {
+pub async fn read(node: &NodeServices, job: JobId, rules: NetworkRules) -> Result<Settings, AttemptError> {
     let mut proxies =
         Vec::from_iter(egress::network().proxies().filter(|url| url.scheme() == "http").filter_map(proxy));
     proxies.dedup();

@@ -45,24 +45,24 @@ const PASSED_PREFIX: &str = "given:";
 const RUNTIME_TOKEN: &str = "the runtime token";
 const IDENTITY_SECRET: &str = "the secret for identity tokens";
 
-pub(crate) struct JobInputs {
-    pub(crate) spec: Arc<JobSpec>,
-    pub(crate) image: String,
-    pub(crate) containers: JobContainers,
+pub struct JobInputs {
+    pub spec: Arc<JobSpec>,
+    pub image: String,
+    pub containers: JobContainers,
     /// Environment of the container.
-    pub(crate) env: BTreeMap<String, String>,
-    pub(crate) network: JobNetwork,
+    pub env: BTreeMap<String, String>,
+    pub network: JobNetwork,
     /// None unless `github.token` comes from an App.
     pub(crate) forge_tokens: Option<ForgeTokens>,
-    pub(crate) size: JobSize,
-    pub(crate) workspace: Workspace,
+    pub size: JobSize,
+    pub workspace: Workspace,
     /// The part of `env` that `container.env` sets.
-    pub(crate) container_env: Variables,
-    pub(crate) setup: Result<Setup, NoSetup>,
+    pub container_env: Variables,
+    pub setup: Result<Setup, NoSetup>,
     /// Whether the attempt builds a snapshot. `spec` then has only the set-up.
-    pub(crate) is_builder: bool,
+    pub is_builder: bool,
     /// Whether the attempt repeats another one. It then uses nothing that earlier jobs have left.
-    pub(crate) is_rebuild: bool,
+    pub is_rebuild: bool,
     /// The variables, secrets and permissions that the job uses.
     pub(crate) materials: Vec<Material>,
     /// How long the attempt is kept if it fails. None unless its run is for debugging.
@@ -72,10 +72,10 @@ pub(crate) struct JobInputs {
     /// The names of the secrets that the job gets and appears to use, for the audit log.
     pub(crate) used_secrets: Vec<String>,
     pub(crate) mark_rules: MarkRules,
-    pub(crate) event: Arc<Event>,
-    pub(crate) repo: Option<(RepoId, Repo)>,
+    pub event: Arc<Event>,
+    pub repo: Option<(RepoId, Repo)>,
     /// Whether the job gets the cache and artifact services.
-    pub(crate) has_toolkit: bool,
+    pub has_toolkit: bool,
     /// Variables that no step can change.
     fixed_variables: Variables,
     contexts: Vec<(String, Value)>,
@@ -392,7 +392,7 @@ impl JobInputs {
     }
 
     /// Returns the inputs with which a snapshot is built.
-    pub(crate) fn setup_inputs(&self) -> steps::SequencerInput {
+    pub fn setup_inputs(&self) -> steps::SequencerInput {
         let mut inputs = self.whole_job_inputs();
         if let Some(index) = self.head_ref() {
             inputs.spec = Arc::new(without_head_ref(&self.spec, index));
@@ -421,7 +421,7 @@ impl JobInputs {
     }
 
     /// Returns the token for the cache and artifact services. Empty if the job has none.
-    pub(crate) fn runtime_token(&self) -> &str {
+    pub fn runtime_token(&self) -> &str {
         self.secrets.get(RUNTIME_TOKEN).map_or("", String::as_str)
     }
 
@@ -457,7 +457,7 @@ impl JobInputs {
     }
 
     /// Returns a line for the start of the log.
-    pub(crate) fn describe_token(&self) -> String {
+    pub fn describe_token(&self) -> String {
         format!("token: {}", if self.has_forge_token() { "github.token is set" } else { "none" })
     }
 
@@ -472,7 +472,7 @@ impl JobInputs {
 }
 
 /// Returns `IMAGE` from `docker://IMAGE`.
-pub(crate) fn image_name(uses: &str) -> &str {
+pub fn image_name(uses: &str) -> &str {
     uses.strip_prefix("docker://").unwrap_or(uses)
 }
 

@@ -7,7 +7,7 @@ use super::job::JobInputs;
 use crate::node::services::NodeServices;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ListingError {
+pub enum ListingError {
     #[error("the run has no repository")]
     NoRepository,
     #[error(transparent)]
@@ -17,10 +17,7 @@ pub(crate) enum ListingError {
 }
 
 /// Fetches the commit that the job's checkout will bring, and lists it.
-pub(crate) async fn list_commit(
-    node: &NodeServices,
-    inputs: &JobInputs,
-) -> Result<(String, Listing), ListingError> {
+pub async fn list_commit(node: &NodeServices, inputs: &JobInputs) -> Result<(String, Listing), ListingError> {
     let merge = inputs.event.merge.as_deref().filter(|_| !inputs.checks_out_head());
     let (repo, commit) = fetch_commit(node, inputs, merge).await?;
     let listing = node.mirrors.list_commit(repo, &commit).await.map_err(ListingError::Git)?;

@@ -2,18 +2,18 @@
 
 pub(crate) mod api_route;
 pub(crate) mod compiler_caches;
-pub(crate) mod containers;
-pub(crate) mod error;
-pub(crate) mod folders;
+pub mod containers;
+pub mod error;
+pub mod folders;
 pub(crate) mod forge_tokens;
-pub(crate) mod guard_settings;
+pub mod guard_settings;
 mod head_checkout;
-pub(crate) mod job;
-pub(crate) mod listing;
+pub mod job;
+pub mod listing;
 pub(crate) mod mark_rules;
 pub(crate) mod network;
 pub(crate) mod notices;
-pub(crate) mod plan;
+pub mod plan;
 mod setup;
-pub(crate) mod tokens;
+pub mod tokens;
 pub(crate) mod variables;

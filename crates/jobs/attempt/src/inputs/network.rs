@@ -15,7 +15,7 @@ const JAVA_TRUST_STORE: &str = "troupe-ca-bundle.jks";
 const BUNDLE_IN_SERVICES: &str = "/troupe-ca-bundle.pem";
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct JobNetwork {
+pub struct JobNetwork {
     proxy_variables: Variables,
     /// The path of the bundle in the job. None without private CAs.
     bundle: Option<String>,
@@ -37,17 +37,17 @@ impl JobNetwork {
     }
 
     /// Returns the variables for a container that has the job's temporary directory.
-    pub(crate) fn variables(&self) -> Variables {
+    pub fn variables(&self) -> Variables {
         [&self.proxy_variables[..], &self.other_variables].concat()
     }
 
-    pub(crate) fn service_variables(&self) -> Variables {
+    pub fn service_variables(&self) -> Variables {
         let of_cas = self.bundle.iter().flat_map(|_| Network::ca_variables(BUNDLE_IN_SERVICES));
         self.proxy_variables.iter().cloned().chain(of_cas).collect()
     }
 
     /// Returns the file that services need, and its path in them. This copy is in `private`, where the job cannot change it.
-    pub(crate) fn service_file(&self, private: &Path) -> Option<(PathBuf, &'static str)> {
+    pub fn service_file(&self, private: &Path) -> Option<(PathBuf, &'static str)> {
         self.bundle.as_ref().map(|_| (private.join(CA_BUNDLE), BUNDLE_IN_SERVICES))
     }
 
@@ -58,7 +58,7 @@ impl JobNetwork {
     }
 
     /// Writes the files that the variables name. Call before a container has the directory. Blocking.
-    pub(crate) fn write_files(&self, temp: &Path, private: &Path) -> io::Result<()> {
+    pub fn write_files(&self, temp: &Path, private: &Path) -> io::Result<()> {
         let Some(path) = &self.bundle else { return Ok(()) };
         let bundle = network().ca_bundle();
         write_readable(&temp.join(APT_CONFIG), format!("Acquire::https::CaInfo \"{path}\";\n").as_bytes())?;

@@ -17,7 +17,7 @@ const MAX_ORDERS_PER_STEP: usize = 4;
 const MAX_LATE_STEPS: usize = 10_000;
 
 /// Builds the init's job-wide settings. `workspace` is the path as the init sees it.
-pub(crate) fn init_plan(spec: &JobSpec, workspace: String, grace: Duration) -> wire::Plan {
+pub fn init_plan(spec: &JobSpec, workspace: String, grace: Duration) -> wire::Plan {
     wire::Plan {
         workspace,
         timeout_ms: u64::from(spec.timeout_seconds) * 1000,
@@ -42,14 +42,14 @@ fn count_steps(all: &[StepSpec]) -> usize {
 
 /// Returns whether any step's action may match `wanted`. Actions read from the workspace are not known yet,
 /// so they always count as a match.
-pub(crate) fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
+pub fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
     any_step(steps, &|step| {
         matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. })) || wanted(&step.action)
     })
 }
 
 /// Also looks at the steps of composite actions.
-pub(crate) fn any_step(steps: &[StepSpec], wanted: &dyn Fn(&StepSpec) -> bool) -> bool {
+pub fn any_step(steps: &[StepSpec], wanted: &dyn Fn(&StepSpec) -> bool) -> bool {
     steps.iter().any(|step| {
         wanted(step) || matches!(&step.action, Action::Composite { steps, .. } if any_step(steps, wanted))
     })

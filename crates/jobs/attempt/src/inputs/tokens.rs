@@ -18,7 +18,7 @@ use crate::node::peer::{ForgeToken, TokenAnswer};
 use crate::node::services::NodeServices;
 use crate::node::{secrets, toolkit};
 
-pub(crate) struct Tokens {
+pub struct Tokens {
     /// The first token, which expressions see.
     pub(crate) forge: ForgeToken,
     /// None if the job has no token that can be renewed.
@@ -36,7 +36,7 @@ async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
 }
 
 /// Returns the tokens stored in the attempt's directory `root`. Creates the forge token on first use.
-pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
+pub async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
     let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
     let (mut toolkit, secrets) = tokio::try_join!(toolkit, secrets(node, attempt))?;
     let has_own = secrets.all().contains_key(TOKEN);
@@ -98,7 +98,7 @@ async fn forge_token(
 }
 
 /// Revokes the forge tokens stored in the attempt's directory `root`.
-pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
+pub async fn revoke(node: &NodeServices, root: &Path) {
     if let Ok(Some(tokens)) = ForgeTokens::read(root).await {
         tokens.revoke(&*node.peer).await;
     }

@@ -55,7 +55,7 @@ pub(crate) async fn restore(
 }
 
 /// Stores an archive of the matching files as a blob on this node.
-pub(crate) async fn pack(
+pub async fn pack(
     step: &StepContext,
     files: &Arc<JobFiles>,
     paths: Arc<Paths>,

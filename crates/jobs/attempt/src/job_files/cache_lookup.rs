@@ -14,7 +14,7 @@ use crate::node::services::NodeServices;
 /// Timeout for the Raft proposal that records a cache hit.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) fn input<'a>(with: &'a RawInputs, name: &str) -> &'a str {
+pub fn input<'a>(with: &'a RawInputs, name: &str) -> &'a str {
     with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn parse_paths(
 }
 
 /// Returns the cache that a step with these inputs would restore.
-pub(crate) fn best_match<'a>(
+pub fn best_match<'a>(
     state: &'a JobView,
     access: &CacheAccess,
     workspace: &Workspace,
@@ -42,7 +42,7 @@ pub(crate) fn best_match<'a>(
 
 /// Records a cache hit in the cluster. Errors are ignored, because the record only affects which caches are
 /// removed first.
-pub(crate) async fn record_use(node: &NodeServices, repo: RepoId, entry: &CacheEntry) {
+pub async fn record_use(node: &NodeServices, repo: RepoId, entry: &CacheEntry) {
     let CacheEntry { scope, key, version, .. } = entry.clone();
     let proposal = node.replica.propose(state_machine::UseCache { repo, scope, key, version }.into());
     if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {

@@ -15,11 +15,7 @@ use crate::disk::checked_out::CheckedOut;
 use crate::machine::files::{CheckoutPlan, CopyMode, FilesError, TreeCopy, TreeEntry};
 use crate::machine::step::StepContext;
 
-pub(crate) async fn write(
-    step: &StepContext,
-    files: &JobFiles,
-    mut plan: CheckoutPlan,
-) -> Result<(), FilesError> {
+pub async fn write(step: &StepContext, files: &JobFiles, mut plan: CheckoutPlan) -> Result<(), FilesError> {
     let JobFiles { machine, directories, layout, .. } = files;
     let workspace = &layout.workspace_on_node;
     let path = plan.path.clone();

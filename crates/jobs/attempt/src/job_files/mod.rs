@@ -6,7 +6,7 @@
 mod actions;
 mod artifacts;
 pub(crate) mod cache;
-pub(crate) mod cache_lookup;
+pub mod cache_lookup;
 pub(crate) mod checkout;
 mod checkout_record;
 

@@ -19,9 +19,9 @@ use super::step::{RawInputs, StepContext};
 use crate::node::devices::DeviceError;
 
 /// Returns the names of the attempt's container with this role.
-pub(crate) type NameLookup<'a> = Box<dyn Fn(&ContainerRole) -> ContainerNames + 'a>;
+pub type NameLookup<'a> = Box<dyn Fn(&ContainerRole) -> ContainerNames + 'a>;
 
-pub(crate) trait ContainerFeatures: Send + Sync {
+pub trait ContainerFeatures: Send + Sync {
     fn engine(&self) -> Arc<dyn ContainerEngine>;
     /// Call before the job's paths are taken from [`super::Machine::layout`].
     fn choose_temp_path(&self, github_folder: Option<&str>);
@@ -77,32 +77,32 @@ pub(crate) trait ContainerFeatures: Send + Sync {
 
 /// A cache, and those of its folders in the job that the node can open.
 #[derive(Clone)]
-pub(crate) struct PlacedCache {
-    pub(crate) blob: Blob,
-    pub(crate) paths: Arc<Paths>,
-    pub(crate) folders: LocalFolders,
+pub struct PlacedCache {
+    pub blob: Blob,
+    pub paths: Arc<Paths>,
+    pub folders: LocalFolders,
     /// The job's home directory, if the cache has files outside the workspace.
-    pub(crate) home: String,
+    pub home: String,
 }
 
 /// A step with `uses: docker://IMAGE`, or an action with a Dockerfile.
-pub(crate) struct ContainerStep {
-    pub(crate) image: Image,
+pub struct ContainerStep {
+    pub image: Image,
     /// The user and password for the image's registry.
-    pub(crate) credentials: Option<(String, String)>,
-    pub(crate) entrypoint: String,
-    pub(crate) args: Args,
-    pub(crate) with: RawInputs,
+    pub credentials: Option<(String, String)>,
+    pub entrypoint: String,
+    pub args: Args,
+    pub with: RawInputs,
 }
 
 /// The replay log stores this, so do not reorder its fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerStepOutput {
-    pub(crate) exit_code: i32,
+    pub exit_code: i32,
     /// What the step wrote into the files of [`job_protocol::wire::COMMAND_FILES`], in that order.
-    pub(crate) files: [Vec<u8>; 5],
+    pub files: [Vec<u8>; 5],
     /// A bit mask of the entries in `files` that were too large or unreadable.
-    pub(crate) bad_files: u8,
+    pub bad_files: u8,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -15,20 +15,20 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::step::StepContext;
 use super::workspace::Workspace;
-use crate::disk::hashes::HashError;
 use crate::nodejs::Build;
+use storage::hashes::HashError;
 
-pub(crate) const MAX_EDITED_BYTES: u64 = 1 << 20;
+pub const MAX_EDITED_BYTES: u64 = 1 << 20;
 /// For all test reports of a job together.
-pub(crate) const REPORT_LIMITS: artifacts::Limits = artifacts::Limits { files: 10_000, bytes: 256 << 20 };
+pub const REPORT_LIMITS: artifacts::Limits = artifacts::Limits { files: 10_000, bytes: 256 << 20 };
 
-pub(crate) struct NewReports {
-    pub(crate) folder: Folder,
+pub struct NewReports {
+    pub folder: Folder,
     /// Whether this call has left out files, because they passed [`REPORT_LIMITS`].
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
 }
 
-pub(crate) trait MachineFiles: Send + Sync {
+pub trait MachineFiles: Send + Sync {
     /// Computes `hashFiles`. Blocking.
     fn hash(
         &self,
@@ -76,35 +76,35 @@ pub(crate) trait MachineFiles: Send + Sync {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FileOwner {
+pub enum FileOwner {
     Job,
     Node,
 }
 
 /// An [`artifacts::FetchArchive`] that can move to a blocking thread.
-pub(crate) type ArchiveReader =
+pub type ArchiveReader =
     Box<dyn Fn(&Path, &dyn Fn(&Path, bool) -> bool) -> io::Result<Option<Box<dyn io::Read>>> + Send>;
 
 /// Writes a tar archive. It is called again if the link to the machine breaks. Blocking.
-pub(crate) type ArchiveWriter = Box<dyn FnMut(&mut dyn io::Write) -> io::Result<()> + Send>;
+pub type ArchiveWriter = Box<dyn FnMut(&mut dyn io::Write) -> io::Result<()> + Send>;
 
 /// Whose clock the times in an archive follow.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum FileClock {
+pub enum FileClock {
     Machine,
     Node,
 }
 
 /// A directory of the node, and the path at which the job expects it.
-pub(crate) struct TreeCopy {
-    pub(crate) from: PathBuf,
-    pub(crate) to: PathBuf,
-    pub(crate) mode: CopyMode,
+pub struct TreeCopy {
+    pub from: PathBuf,
+    pub to: PathBuf,
+    pub mode: CopyMode,
     /// Held until the last write has ended.
-    pub(crate) write_guard: Option<TaskTrackerToken>,
+    pub write_guard: Option<TaskTrackerToken>,
 }
 
-pub(crate) enum CopyMode {
+pub enum CopyMode {
     /// Leaves a complete earlier copy alone, because a background step may be using it.
     Once,
     /// Empties the target first.
@@ -114,23 +114,23 @@ pub(crate) enum CopyMode {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TreeEntry {
+pub struct TreeEntry {
     /// Relative to the tree.
-    pub(crate) path: PathBuf,
-    pub(crate) is_directory: bool,
+    pub path: PathBuf,
+    pub is_directory: bool,
 }
 
 /// A commit that this node has fetched, and how to check it out. [`git::Checkout`] describes the fields.
 #[derive(Clone)]
-pub(crate) struct CheckoutPlan {
+pub struct CheckoutPlan {
     /// Set if the commit is from the run's own repository.
-    pub(crate) own_repo: Option<RepoId>,
+    pub own_repo: Option<RepoId>,
     pub(crate) mirror: PathBuf,
     pub(crate) origin: String,
     pub(crate) config: String,
-    pub(crate) path: String,
+    pub path: String,
     pub(crate) git_ref: String,
-    pub(crate) commit: String,
+    pub commit: String,
     pub(crate) depth: u32,
     pub(crate) tags: bool,
     pub(crate) sparse: Option<Sparse>,
@@ -165,7 +165,7 @@ pub enum FilesError {
 }
 
 impl FilesError {
-    pub(crate) fn file(action: &'static str, what: impl ToString, source: io::Error) -> Self {
+    pub fn file(action: &'static str, what: impl ToString, source: io::Error) -> Self {
         Self::File { action, what: what.to_string(), source }
     }
 }

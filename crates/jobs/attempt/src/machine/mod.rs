@@ -1,11 +1,11 @@
 //! The interface to the machine on which an attempt runs (docs/adr/0083). It knows nothing of the attempt's progress.
 //! The calls that need that are in [`crate::executor`].
 
-pub(crate) mod container_features;
-pub(crate) mod files;
-pub(crate) mod size;
-pub(crate) mod step;
-pub(crate) mod workspace;
+pub mod container_features;
+pub mod files;
+pub mod size;
+pub mod step;
+pub mod workspace;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use container_features::ContainerFeatures;
 use files::MachineFiles;
 
 /// Where one attempt runs.
-pub(crate) trait Machine: MachineFiles {
+pub trait Machine: MachineFiles {
     /// Returns where the job will find its files. `github_folder` is the `NAME` in `/home/runner/work/NAME/NAME`, for a
     /// job that expects its workspace there.
     fn layout(&self, github_folder: Option<&str>) -> JobLayout;
@@ -47,32 +47,32 @@ pub(crate) trait Machine: MachineFiles {
 
 /// What a job's machine is, and where the job finds its files. Paths are absolute, and in their portable form.
 #[derive(Debug, Clone)]
-pub(crate) struct JobLayout {
-    pub(crate) system: System,
+pub struct JobLayout {
+    pub system: System,
     /// As Rust names it.
-    pub(crate) architecture: String,
+    pub architecture: String,
     /// Whether the job starts from an image, and has a file system and a network of its own.
-    pub(crate) is_isolated: bool,
+    pub is_isolated: bool,
     /// The loopback port at which the job reaches the cache and artifact services.
-    pub(crate) services_port: u16,
+    pub services_port: u16,
     /// None in a container, where each step may have another home directory.
-    pub(crate) home: Option<String>,
-    pub(crate) tool_cache: String,
-    pub(crate) workspace: String,
+    pub home: Option<String>,
+    pub tool_cache: String,
+    pub workspace: String,
     /// The workspace itself, or for a remote machine the node's copy of its checkouts.
-    pub(crate) workspace_on_node: Folder,
+    pub workspace_on_node: Folder,
     /// The file with the event's payload.
-    pub(crate) event: String,
-    pub(crate) temp: String,
-    pub(crate) temp_on_node: Folder,
+    pub event: String,
+    pub temp: String,
+    pub temp_on_node: Folder,
     /// Has a directory for each published action.
-    pub(crate) actions: String,
+    pub actions: String,
     /// Has a directory `nodeVERSION` for each version of Node.js.
-    pub(crate) runtimes: String,
+    pub runtimes: String,
     /// The directories in which the node can read the problem matchers that the job names.
-    pub(crate) readable: Vec<SharedDirectory>,
+    pub readable: Vec<SharedDirectory>,
     /// None if the machine shares these directories with the node.
-    pub(crate) remote: Option<Arc<dyn RemoteFiles>>,
+    pub remote: Option<Arc<dyn RemoteFiles>>,
 }
 
 impl JobLayout {
@@ -87,12 +87,12 @@ impl JobLayout {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MachineState {
+pub enum MachineState {
     Running,
     Paused,
 }
 
-pub(crate) enum InitMessage {
+pub enum InitMessage {
     /// The order for a step. It may hold secrets, so `Debug` prints only its number.
     Order {
         number: u32,
@@ -124,17 +124,17 @@ impl fmt::Debug for InitMessage {
 
 /// How long the init may run without hearing from its node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RunPermit {
+pub struct RunPermit {
     /// None if the init must end at once.
-    pub(crate) until: Option<Instant>,
+    pub until: Option<Instant>,
     /// The total time for which the job was paused.
-    pub(crate) paused: Duration,
+    pub paused: Duration,
 }
 
 /// Carries the messages of [`job_protocol::shell`] for one shell. Closing it hangs the shell up.
-pub(crate) struct ShellChannel {
-    pub(crate) requests: Box<dyn AsyncWrite + Send + Unpin>,
-    pub(crate) replies: Box<dyn AsyncRead + Send + Unpin>,
+pub struct ShellChannel {
+    pub requests: Box<dyn AsyncWrite + Send + Unpin>,
+    pub replies: Box<dyn AsyncRead + Send + Unpin>,
     /// What the init needs in order to find the channel. Drop it once the init has answered.
-    pub(crate) setup_guard: Box<dyn Send>,
+    pub setup_guard: Box<dyn Send>,
 }

@@ -20,7 +20,7 @@ pub struct JobSize {
 impl JobSize {
     /// Computes a job's limits on this node. `machine_cpus` is the machine's CPU count, which may exceed what
     /// the node offers.
-    pub(crate) fn on_node(job: &JobDefinition, node: Capacity, machine_cpus: usize) -> Self {
+    pub fn on_node(job: &JobDefinition, node: Capacity, machine_cpus: usize) -> Self {
         let mut limits = job.resources;
         if job.sizing.has_fair_memory {
             limits.memory_mib = node.fair_memory_mib();
@@ -44,7 +44,7 @@ impl JobSize {
     }
 
     /// The memory at which the kernel kills a process of the job. 0 means no limit.
-    pub(crate) fn max_memory_mib(self) -> u32 {
+    pub fn max_memory_mib(self) -> u32 {
         self.limits.memory_mib + self.idle_memory_mib
     }
 
@@ -53,7 +53,7 @@ impl JobSize {
         format!("out of memory: the kernel killed a process; {}", self.describe_memory_limit())
     }
 
-    pub(crate) fn describe_memory_limit(self) -> String {
+    pub fn describe_memory_limit(self) -> String {
         let max = self.max_memory_mib();
         let setting = self.memory_setting();
         match self.memory_option.map(|bytes| bytes.div_ceil(MIB)).filter(|own| *own != u64::from(max)) {
@@ -69,7 +69,7 @@ impl JobSize {
     }
 
     /// Names the setting that reserves memory for the job.
-    pub(crate) fn memory_setting(self) -> &'static str {
+    pub fn memory_setting(self) -> &'static str {
         match self.is_unsized {
             true => {
                 "memory_mib for its label or repository in `troupe queue policy`, or x-troupe.resources.memory"

@@ -18,21 +18,21 @@ pub type RawInputs = BTreeMap<String, String>;
 
 /// The job data and node services available to a built-in action or a container step.
 #[derive(Clone)]
-pub(crate) struct StepContext {
-    pub(crate) node: Arc<NodeServices>,
-    pub(crate) attempt: AttemptId,
-    pub(crate) fence: Fence,
-    pub(crate) slot: u16,
-    pub(crate) lease: Lease,
+pub struct StepContext {
+    pub node: Arc<NodeServices>,
+    pub attempt: AttemptId,
+    pub fence: Fence,
+    pub slot: u16,
+    pub lease: Lease,
     /// Resources of the job's own container.
-    pub(crate) resources: Resources,
-    pub(crate) cpu_weight_millis: Option<u32>,
-    pub(crate) rights: containers::Rights,
+    pub resources: Resources,
+    pub cpu_weight_millis: Option<u32>,
+    pub rights: containers::Rights,
     /// The resources of the whole job, including its services.
-    pub(crate) size: JobSize,
-    pub(crate) workspace: Workspace,
-    pub(crate) repo: Option<(RepoId, Repo)>,
-    pub(crate) event: Arc<Event>,
+    pub size: JobSize,
+    pub workspace: Workspace,
+    pub repo: Option<(RepoId, Repo)>,
+    pub event: Arc<Event>,
     /// Whether the attempt builds a snapshot.
     pub(crate) is_builder: bool,
     /// Whether `github.token` is replaced while the job runs.
@@ -40,40 +40,40 @@ pub(crate) struct StepContext {
     /// All values that `github.token` has had.
     pub(crate) job_tokens: Vec<String>,
     /// The value of `HOME` among the container's variables from the workflow.
-    pub(crate) container_home: Option<String>,
-    pub(crate) docker: Option<DockerAccess>,
+    pub container_home: Option<String>,
+    pub docker: Option<DockerAccess>,
     /// The number of this step's order to the init. Unique within the attempt.
-    pub(crate) order: u32,
+    pub order: u32,
     /// The step's environment, including the variables that no step can change.
-    pub(crate) env: Vec<(String, String)>,
+    pub env: Vec<(String, String)>,
     /// The proxy and the CAs, for a step with a container of its own.
-    pub(crate) network_variables: Vec<(String, String)>,
+    pub network_variables: Vec<(String, String)>,
     /// Loose files (files without an index entry) that earlier steps of this attempt uploaded.
     pub(crate) uploaded: Vec<Artifact>,
-    pub(crate) output: OutputSender,
+    pub output: OutputSender,
     /// Hold a clone while writing to the workspace. Later work then waits for the write, even if the step's
     /// future was dropped.
-    pub(crate) write_guard: TaskTrackerToken,
+    pub write_guard: TaskTrackerToken,
 }
 
 pub(crate) type OutputChunk = (Stream, Vec<u8>);
 
 #[derive(Debug, Clone)]
-pub(crate) struct OutputSender(pub(crate) mpsc::Sender<OutputChunk>);
+pub struct OutputSender(pub(crate) mpsc::Sender<OutputChunk>);
 
 impl OutputSender {
-    pub(crate) async fn write_line(&self, line: &str) {
+    pub async fn write_line(&self, line: &str) {
         self.write(Stream::Stdout, format!("{line}\n").into_bytes()).await;
     }
 
     /// Adds a warning, which also becomes an annotation of the job.
-    pub(crate) async fn warn(&self, line: &str) {
+    pub async fn warn(&self, line: &str) {
         let escaped = line.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
         self.write_line(&format!("::warning::{escaped}")).await;
     }
 
     /// Adds output. Secrets in it are masked and workflow commands take effect.
-    pub(crate) async fn write(&self, stream: Stream, bytes: Vec<u8>) {
+    pub async fn write(&self, stream: Stream, bytes: Vec<u8>) {
         // Sending fails when the attempt is over, and then nobody needs the output.
         let _unsent = self.0.send((stream, bytes)).await;
     }

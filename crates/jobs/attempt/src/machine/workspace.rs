@@ -14,12 +14,12 @@ pub struct Workspace {
 }
 
 /// Returns the value of [`Workspace::github_folder`] for the jobs of a run.
-pub(crate) fn github_folder(run: &Run, repo: Option<&Repo>) -> Option<String> {
+pub fn github_folder(run: &Run, repo: Option<&Repo>) -> Option<String> {
     repo.filter(|_| *run.has_github_id_and_paths).map(|repo| folder_name(&urls::repository_name(repo)))
 }
 
 impl Workspace {
-    pub(crate) fn native_path(&self) -> String {
+    pub fn native_path(&self) -> String {
         self.system.native_path(&self.path)
     }
 

@@ -8,9 +8,9 @@ use storage::materials::MaterialLog;
 use super::services::NodeServices;
 
 /// The name under which the image of the job's own container is recorded.
-pub(crate) const JOB_CONTAINER: &str = "job";
+pub const JOB_CONTAINER: &str = "job";
 /// What stands for a secret in a recorded text.
-pub(crate) const MASK: &str = "***";
+pub const MASK: &str = "***";
 
 /// Returns whether masking secrets in `name` can give `recorded`. A rebuild does not know the secrets.
 pub fn may_stand_for(recorded: &str, name: &str) -> bool {
@@ -25,12 +25,12 @@ impl NodeServices {
         MaterialLog::new(&self.attempt_directory(attempt))
     }
 
-    pub(crate) async fn record(&self, attempt: AttemptId, material: Material) -> io::Result<()> {
+    pub async fn record(&self, attempt: AttemptId, material: Material) -> io::Result<()> {
         self.material_log(attempt).add(material).await
     }
 
     /// Returns what the attempt must use under this name, if it is a rebuild.
-    pub(crate) fn pinned(&self, attempt: AttemptId, kind: MaterialKind, name: &str) -> Option<Material> {
+    pub fn pinned(&self, attempt: AttemptId, kind: MaterialKind, name: &str) -> Option<Material> {
         let state = self.replica.view();
         let all = state.pinned_materials(attempt.job.run)?;
         all.find(kind, name).or_else(|| all.of_kind(kind).find(|one| may_stand_for(&one.name, name))).cloned()

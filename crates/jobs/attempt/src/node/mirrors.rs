@@ -22,7 +22,7 @@ const PACKING_INTERVAL: Duration = Duration::from_secs(60);
 /// Packing can take minutes before it fails.
 const PACKING_RETRY_DELAY: Duration = Duration::from_secs(15 * 60);
 
-pub(crate) async fn keep_packed(node: &NodeServices) -> Infallible {
+pub async fn keep_packed(node: &NodeServices) -> Infallible {
     loop {
         sleep(PACKING_INTERVAL).await;
         let agreed_hours = node.replica.view().agreed_setting(&RETENTION_HOURS);
@@ -37,7 +37,7 @@ pub(crate) async fn keep_packed(node: &NodeServices) -> Infallible {
     }
 }
 
-pub(crate) async fn keep_within_budget(node: &NodeServices) -> Infallible {
+pub async fn keep_within_budget(node: &NodeServices) -> Infallible {
     let with_open_runs = || {
         let state = node.replica.view();
         state.runs().iter().filter(|(_, run)| run.outcome.is_none()).filter_map(|(_, run)| run.repo).collect()

@@ -10,14 +10,14 @@ use tokio::sync::watch;
 
 /// A replica that shows only what a worker has too. Ask [`super::peer::PeerServices`] for anything else.
 #[derive(Clone)]
-pub(crate) struct JobReplica(SharedReplica);
+pub struct JobReplica(SharedReplica);
 
 impl JobReplica {
     pub(crate) fn new(replica: SharedReplica) -> Self {
         Self(replica)
     }
 
-    pub(crate) fn view(&self) -> Arc<JobView> {
+    pub fn view(&self) -> Arc<JobView> {
         self.0.state()
     }
 

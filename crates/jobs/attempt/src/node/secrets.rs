@@ -26,7 +26,7 @@ pub(crate) fn only_mentioned(state: &JobView, job: JobId, mut secrets: JobSecret
 }
 
 /// Returns None if the job gets no secrets.
-pub(crate) fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
+pub fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
     let run = state.runs().get(&job.run).filter(|run| run.event.may_use(Resource::Secrets))?;
     let repo = run.repo.filter(|repo| state.repos().contains(repo))?;
     let gets_secrets = state.purpose(job.run).may_get_credentials()

@@ -16,38 +16,67 @@ use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 
-use super::activity::Activity;
 use super::devices::DeviceError;
 use super::options::{BARE_IMAGE, Options, PublishedActions};
-use super::payoffs::NodePayoffs;
 use super::peer::PeerServices;
 use super::replica::JobReplica;
 use super::shell_registry::ShellRegistry;
 use crate::disk::budget::BudgetShares;
 use crate::disk::guard::DiskGuard;
-use crate::disk::trash::Trash;
+use containers::ContainerEngine;
+use shortcuts::node_payoffs::NodePayoffs;
+use spares::activity::Activity;
+use storage::trash::Trash;
 
 /// The services that a node's attempts share. Limits agreed by the cluster override those in `options`.
-pub(crate) struct NodeServices {
-    pub(crate) options: Options,
-    pub(crate) replica: JobReplica,
-    pub(crate) peer: Arc<dyn PeerServices>,
+pub struct NodeServices {
+    pub options: Options,
+    pub replica: JobReplica,
+    pub peer: Arc<dyn PeerServices>,
     pub(crate) logs: LogStore,
-    pub(crate) blobs: Blobs,
-    pub(crate) storage: ClusterStorage,
-    pub(crate) mirrors: Mirrors,
-    pub(crate) trash: Arc<Trash>,
-    pub(crate) budget_shares: BudgetShares,
-    pub(crate) disk_guard: DiskGuard,
-    pub(crate) activity: Activity,
+    pub blobs: Blobs,
+    pub storage: ClusterStorage,
+    pub mirrors: Mirrors,
+    pub trash: Arc<Trash>,
+    pub budget_shares: BudgetShares,
+    pub disk_guard: DiskGuard,
+    pub activity: Activity,
     pub(crate) payoffs: NodePayoffs,
-    pub(crate) shells: ShellRegistry,
-    pub(crate) published: OnceLock<PublishedActions>,
-    pub(crate) runner_images: OnceLock<RunnerImages>,
+    pub shells: ShellRegistry,
+    pub published: OnceLock<PublishedActions>,
+    pub runner_images: OnceLock<RunnerImages>,
 }
 
 impl NodeServices {
-    pub(crate) fn tasks(&self) -> &TaskBoard {
+    /// `engine` is None on a node with a driver.
+    pub fn new(
+        options: Options,
+        storage: ClusterStorage,
+        engine: Option<Arc<dyn ContainerEngine>>,
+        mirrors: Mirrors,
+        peer: Arc<dyn PeerServices>,
+    ) -> Self {
+        let min_free = storage.parts().blobs.reserve();
+        Self {
+            activity: Activity::default(),
+            payoffs: NodePayoffs::default(),
+            shells: ShellRegistry::default(),
+            trash: Arc::new(Trash::new(&options.attempts, options.budget)),
+            budget_shares: BudgetShares::default(),
+            disk_guard: DiskGuard::new(options.name.clone(), options.attempts.clone(), min_free, engine),
+            options,
+            replica: JobReplica::new(Arc::clone(&storage.parts().replica)),
+            peer,
+            logs: storage.parts().logs.clone(),
+            blobs: storage.parts().blobs.clone(),
+            storage,
+            mirrors,
+            published: OnceLock::new(),
+            runner_images: OnceLock::new(),
+        }
+    }
+
+    pub fn tasks(&self) -> &TaskBoard {
         &self.storage.parts().tasks
     }
 
@@ -59,7 +88,7 @@ impl NodeServices {
     }
 
     /// Returns whether the next job for `ubuntu-latest` is likely to get a runner image here.
-    pub(crate) fn expects_runner_image(&self, state: &JobView) -> bool {
+    pub fn expects_runner_image(&self, state: &JobView) -> bool {
         let has_slots = state.nodes().get(&self.options.node).is_some_and(|node| node.capacity.slots > 0);
         let policy = &state.policy().machines;
         let name = runner_image::DEFAULT_NAME;
@@ -74,7 +103,7 @@ impl NodeServices {
         has_slots && !is_chosen
     }
 
-    pub(crate) fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {
+    pub fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {
         self.logs.attempt_dir(attempt)
     }
 
@@ -94,7 +123,7 @@ impl NodeServices {
 
     /// Returns a repository's cache quota in bytes. Uses the largest value that any member has configured,
     /// because caches over the quota are deleted.
-    pub(crate) fn caches_quota(&self) -> u64 {
+    pub fn caches_quota(&self) -> u64 {
         self.options.caches_bytes.max(self.peer.largest_cache_quota())
     }
 
@@ -102,7 +131,7 @@ impl NodeServices {
         self.replica.view().agreed_setting(&PUBLIC_URL).unwrap_or_else(|| self.options.public_url.clone())
     }
 
-    pub(crate) fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
+    pub fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
         let find = |(kind, id): (Arc<str>, Arc<str>)| {
             let offered = self.options.devices.get(&kind);
             match offered.and_then(|offered| Some((offered.devices.get(&id)?, offered.forks))) {

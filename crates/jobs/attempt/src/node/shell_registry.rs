@@ -60,7 +60,7 @@ impl ShellRegistry {
     }
 
     /// Opens a shell once `replica` has its record. Dropping the stream hangs the shell up.
-    pub(crate) fn open(
+    pub fn open(
         &self,
         replica: JobReplica,
         attempt: AttemptId,

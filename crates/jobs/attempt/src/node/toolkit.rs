@@ -22,7 +22,7 @@ use crate::disk::stored;
 
 const ACCESS_FILE: &str = "access.json";
 
-pub(crate) fn limits(node: &NodeServices) -> Limits {
+pub fn limits(node: &NodeServices) -> Limits {
     Limits {
         artifact: node.artifact_limits(),
         artifacts_quota: node.artifacts_quota(),
@@ -65,11 +65,11 @@ pub(crate) fn stored_access(directories: &AttemptDirectory) -> io::Result<Option
 }
 
 /// Returns the address and token of the cache and artifact services, or `None` if the attempt has none.
-pub(crate) async fn read_access(directories: AttemptDirectory) -> io::Result<Option<Access>> {
+pub async fn read_access(directories: AttemptDirectory) -> io::Result<Option<Access>> {
     blocking(move || stored_access(&directories)).await
 }
 
 /// Returns the directory with the services' socket, which an executor must let the job reach.
-pub(crate) fn socket_directory(directories: &AttemptDirectory) -> PathBuf {
+pub fn socket_directory(directories: &AttemptDirectory) -> PathBuf {
     directories.toolkit.join("mounted")
 }

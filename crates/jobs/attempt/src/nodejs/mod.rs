@@ -71,7 +71,7 @@ fn advice(name: &str) -> String {
 
 /// A Node.js major version and build. Displays as its directory name, such as `node24-musl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Runtime {
+pub struct Runtime {
     major: u16,
     build: Build,
 }

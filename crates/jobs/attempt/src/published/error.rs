@@ -11,7 +11,7 @@ use crate::machine::files::FilesError;
 use crate::nodejs;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ActionError {
+pub enum ActionError {
     #[error("cannot fetch the action {action}: {source}")]
     Refused { action: String, source: ActionRefusal },
     #[error("cannot fetch the action {action}: {source}")]
@@ -32,7 +32,7 @@ pub(crate) enum ActionError {
 }
 
 impl ActionError {
-    pub(crate) fn fetch(action: &ActionSource, source: git::Error) -> Self {
+    pub fn fetch(action: &ActionSource, source: git::Error) -> Self {
         Self::Fetch { action: action.reference(), source }
     }
 }

@@ -1,7 +1,7 @@
 //! Actions of other repositories, and the Node.js that runs them.
 
 pub(crate) mod copies;
-pub(crate) mod error;
+pub mod error;
 pub(crate) mod lookup;
 mod own;
-pub(crate) mod provider;
+pub mod provider;

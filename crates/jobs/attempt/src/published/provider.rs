@@ -31,17 +31,17 @@ pub(crate) const NEW_NODE: u16 = 24;
 
 /// The published actions and Node.js versions that a job's steps need.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct ActionNeeds {
+pub struct ActionNeeds {
     /// The actions' sources, with one entry per repository and commit.
-    pub(crate) sources: Vec<ActionSource>,
+    pub sources: Vec<ActionSource>,
     /// The major versions of Node.js that the actions need.
-    pub(crate) node: BTreeSet<u16>,
+    pub node: BTreeSet<u16>,
     /// Whether a step's action is resolved only when the job reaches it.
     has_late_actions: bool,
 }
 
 impl ActionNeeds {
-    pub(crate) fn from_steps(steps: &[StepSpec]) -> Self {
+    pub fn from_steps(steps: &[StepSpec]) -> Self {
         let mut needed = Self::default();
         needed.add_steps(steps);
         needed
@@ -89,7 +89,7 @@ impl ActionNeeds {
 }
 
 /// Fetches actions and Node.js runtimes for one attempt, before or while its machine runs.
-pub(crate) struct ActionProvider {
+pub struct ActionProvider {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) published: PublishedActions,
     pub(crate) machine: Arc<dyn Machine>,
@@ -152,7 +152,7 @@ impl ActionProvider {
         published::shared_repositories(&self.node.replica.view(), &self.node.mirrors, repo, &self.event)
     }
 
-    pub(crate) fn repository(&self, source: &ActionSource) -> Result<ActionRepository, ActionError> {
+    pub fn repository(&self, source: &ActionSource) -> Result<ActionRepository, ActionError> {
         if let Some(own) = self.own.as_ref().filter(|_| source.is_own_repository()) {
             return own.repository();
         }
@@ -170,7 +170,7 @@ impl ActionProvider {
     }
 
     /// Like [`Self::add`], for several actions. Returns lines for the log.
-    pub(crate) async fn add_needed(&self, needed: &ActionNeeds) -> Result<Vec<String>, ActionError> {
+    pub async fn add_needed(&self, needed: &ActionNeeds) -> Result<Vec<String>, ActionError> {
         let mut lines = Vec::new();
         for source in &needed.sources {
             let repository = self.repository(source)?;
@@ -191,7 +191,7 @@ impl ActionProvider {
 
     /// Returns the runtime directory for actions that declare `version`. If that runtime is older than the
     /// one GitHub would use, also returns the reason.
-    pub(crate) async fn node_runtime(
+    pub async fn node_runtime(
         &self,
         version: u16,
         build: Build,
@@ -217,12 +217,12 @@ impl ActionProvider {
     }
 }
 
-pub(crate) fn old_node_notice(why: ActionError) -> String {
+pub fn old_node_notice(why: ActionError) -> String {
     format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
 }
 
 /// Retries a fetch that fails by the node's fault. Gives up after a minute, so that another node can try.
-pub(crate) async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, AttemptError>
+pub async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, AttemptError>
 where
     F: Future<Output = Result<T, AttemptError>>,
 {

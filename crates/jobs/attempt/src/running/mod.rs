@@ -36,19 +36,15 @@ use crate::attempt_state::timing::Stopwatch;
 use crate::error::AttemptError;
 use crate::executor::MachineLifecycle;
 use crate::machine::Machine;
-use crate::node::payoffs::AttemptPayoffs;
 use crate::node::services::NodeServices;
-use crate::shortcuts::Shortcut;
 use crate::steps::outcome::{Conclusion, StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use shells::AttemptShells;
+use shortcuts::Shortcut;
+use shortcuts::node_payoffs::AttemptPayoffs;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
-pub(crate) async fn run(
-    node: Arc<NodeServices>,
-    machine: Arc<dyn MachineLifecycle>,
-    task: Task,
-) -> AttemptResult {
+pub async fn run(node: Arc<NodeServices>, machine: Arc<dyn MachineLifecycle>, task: Task) -> AttemptResult {
     let attempt = task.attempt;
     let fence = task.fence;
     let kill = task.kill.clone();

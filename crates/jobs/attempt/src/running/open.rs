@@ -18,14 +18,14 @@ use crate::inputs::job::JobInputs;
 use crate::inputs::{plan, tokens, variables};
 use crate::job_files::JobFiles;
 use crate::machine::Machine;
-use crate::node::payoffs::AttemptPayoffs;
 use crate::node::permissions::JobPermissions;
 use crate::node::secrets::only_mentioned;
 use crate::node::services::NodeServices;
-use crate::shortcuts::{Denial, Shortcut, Stamp};
 use crate::steps::driver::StepDriver;
 use crate::steps::log_pump::LogPump;
 use crate::work::Task;
+use shortcuts::node_payoffs::AttemptPayoffs;
+use shortcuts::{Denial, Shortcut, Stamp};
 
 fn stamp_of(node: &NodeServices, task: &Task, tokens: &tokens::Tokens) -> Result<Stamp, Denial> {
     // The job may have started with other secrets, or with what an earlier release gave it.

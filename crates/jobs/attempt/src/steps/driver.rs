@@ -19,8 +19,8 @@ use super::lookup::{Hashes, KnownHashes, Lookup};
 use super::replay::{NodeStepOutput, ReplayEntry, SetupDecision};
 use super::shell_place::ShellPlaces;
 use super::wire_orders::{outcome_from_wire, to_wire};
-use crate::setup::recording::{RecordedOrder, Recorder, Recording, leave_out_head};
 use crate::work::AttemptProgress;
+use shortcuts::setup::recording::{RecordedOrder, Recorder, Recording, leave_out_head};
 
 const NOT_STARTED: StepResult = StepResult {
     exit_code: None,
@@ -40,15 +40,15 @@ const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
 /// The state of an attempt's steps.
 pub struct StepDriver {
     /// Progress to report to the cluster.
-    pub(crate) progress: AttemptProgress,
+    pub progress: AttemptProgress,
     /// How the job ended. None until all steps are done.
     pub(crate) end: Option<JobResult>,
     pub(crate) summaries: Vec<(u16, Vec<u8>)>,
     /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
     pub uploaded: Vec<Artifact>,
-    pub(crate) setup: Option<Box<SetupDecision>>,
+    pub setup: Option<Box<SetupDecision>>,
     /// Set in an attempt that builds a snapshot.
-    pub(crate) recorder: Option<Recorder>,
+    pub recorder: Option<Recorder>,
     sequencer: StepSequencer,
     limit_ms: u64,
     /// The current order.

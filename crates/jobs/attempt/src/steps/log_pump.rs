@@ -217,7 +217,7 @@ impl LogPump {
     }
 
     /// Appends an entry to the replay log and applies it to the driver.
-    pub(crate) async fn record(&mut self, entry: ReplayEntry) -> Result<(), Error> {
+    pub async fn record(&mut self, entry: ReplayEntry) -> Result<(), Error> {
         self.with_state(move |state| {
             let bytes = entry.encode();
             state.copier.record_node_data(bytes.clone())?;
@@ -227,7 +227,7 @@ impl LogPump {
     }
 
     /// Writes a `troupe:` message to the job's log.
-    pub(crate) async fn write_message(&mut self, step: u16, message: &str) {
+    pub async fn write_message(&mut self, step: u16, message: &str) {
         let line: Arc<str> = format!("troupe: {message}\n").into();
         if let Err(error) =
             self.with_state(move |state| state.copier.write_message(clock::now(), step, &line, None)).await

@@ -7,7 +7,7 @@ use workflow::steps::ActionRequest;
 
 /// A value that the node must look up before the sequencer can continue.
 #[derive(Debug, Clone)]
-pub(crate) enum Lookup {
+pub enum Lookup {
     /// The result of `hashFiles` for these patterns.
     Hash(Vec<String>),
     Action(ActionRequest),

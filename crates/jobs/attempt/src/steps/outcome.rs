@@ -18,12 +18,12 @@ pub struct Conclusion {
 }
 
 impl Conclusion {
-    pub(crate) fn new(outcome: Outcome, reason: String) -> Self {
+    pub fn new(outcome: Outcome, reason: String) -> Self {
         Self { outcome, reason, was_oom_killed: false }
     }
 
     /// Puts a deeper cause before the reason, and replaces the outcome.
-    pub(crate) fn with_cause(self, outcome: Outcome, cause: &str) -> Self {
+    pub fn with_cause(self, outcome: Outcome, cause: &str) -> Self {
         Self { outcome, reason: format!("{cause}: {}", self.reason), ..self }
     }
 }

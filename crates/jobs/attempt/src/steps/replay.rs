@@ -6,11 +6,11 @@ use workflow::steps::ActionLookup;
 
 use super::results::BuiltinOutput;
 use crate::machine::container_features::ContainerStepOutput;
-use crate::setup::recording::Recording;
+use shortcuts::setup::recording::Recording;
 
 /// An entry in the replay log, from which a restarted node rebuilds the state of the steps.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum ReplayEntry {
+pub enum ReplayEntry {
     /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
     Hash(Vec<String>, Result<String, String>),
     /// The result of an order that the node ran itself.
@@ -25,10 +25,10 @@ pub(crate) enum ReplayEntry {
 
 /// Whether a job reuses its set-up.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SetupDecision {
-    pub(crate) report: SetupReport,
+pub struct SetupDecision {
+    pub report: SetupReport,
     /// None for a miss.
-    pub(crate) recording: Option<Recording>,
+    pub recording: Option<Recording>,
 }
 
 impl SetupDecision {
