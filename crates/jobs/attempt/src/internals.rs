@@ -17,10 +17,6 @@ pub mod checkout {
     pub use crate::builtin::checkout::{CheckoutRequest, SubmoduleDepth, relative_to_workspace};
 }
 
-pub mod compiler_caches {
-    pub use crate::inputs::compiler_caches::with_directories;
-}
-
 pub mod credentials {
     pub use crate::builtin::credentials::{server_url, to_ssh_url};
 }

@@ -5,7 +5,6 @@
 mod action_inputs;
 mod blame;
 mod checkout;
-mod compiler_caches;
 mod credentials;
 mod directories;
 mod failure_excerpt;

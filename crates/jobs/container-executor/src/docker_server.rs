@@ -18,7 +18,7 @@ use traced::blocking;
 use tracing::Instrument;
 
 use super::forwards::{Forwards, ForwardsFile};
-use super::layers::LayerCache;
+use super::reuse::EngineReuse;
 use super::rootless_engine::{EngineError, RootlessEngine};
 use super::{ContainerExecutor, mounts};
 use crate::requests::EngineRequests;
@@ -82,7 +82,7 @@ pub(super) async fn write_settings(
     let services = services.into_iter().map(|service| service.container).collect();
     let network = sidecars.names(running.task.attempt, &ContainerRole::Job, running.task.slot).network;
     let network = (containers.has_services() || !containers.is_on_host).then_some(network);
-    let max_builder_bytes = LayerCache::new(running).as_ref().map(LayerCache::max_bytes);
+    let max_builder_bytes = EngineReuse::new(executor, running).max_layer_bytes();
     let registries = sidecars.relayed_registries();
     let text = Settings { access, network, services, registries, max_builder_bytes }.to_string();
     let directories = &running.directories;

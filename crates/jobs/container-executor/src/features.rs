@@ -13,7 +13,7 @@ use safe_fs::Folder;
 use storage::caches::{Paths, Root};
 
 use super::machine::ContainerMachine;
-use super::{container_files, container_step, requested_trees, snapshot_files, spare_files};
+use super::{container_files, container_step, requested_trees, reuse, spare_files};
 use attempt::machine::container_features::{
     ContainerFeatures, ContainerStep, ContainerStepError, ContainerStepOutput, NameLookup, PlacedCache,
 };
@@ -102,6 +102,6 @@ impl ContainerFeatures for ContainerMachine {
     }
 
     fn restore_setup<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, io::Result<()>> {
-        snapshot_files::restore_setup(self, step).boxed()
+        reuse::setup::files::restore_setup(self, step).boxed()
     }
 }

@@ -1,4 +1,4 @@
-//! Starts a job's rootful Docker engine, which ends with the job, and gives either kind of engine the node's images.
+//! Starts a job's rootful Docker engine, which ends with the job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,13 @@ use job_protocol::docker_wire::{ENGINE_DIRECTORY, NODE_DIRECTORY};
 use tokio::time::Instant;
 
 use super::images::ImageSource;
-use super::layers::LayerCache;
-use super::prepared::engine_images::WorkflowJob;
+use super::reuse::EngineReuse;
 use super::{ContainerExecutor, mounts};
 use crate::requests::EngineRequests;
 use attempt::attempt_state::{RunningAttempt, container_lease};
 use attempt::disk::directories::TEMP_MOUNT;
 use attempt::error::AttemptError;
 use attempt::inputs::containers::JobEngine;
-use shortcuts::Shortcut;
 
 /// The job controls its engine, and may have made it hang.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,12 +43,11 @@ pub(super) async fn start(
         .await?;
     let source = ImageSource { name: &image, ..source };
     running.record_image(source, "engine").await?;
-    if let Some(layers) = LayerCache::new(running) {
-        let fetch = Box::pin(async { Ok(layers.fetch(&running.directories, None).await) });
-        let fetched = running.with_deadline(deadline, "fetching the kept layers", fetch).await?;
-        if let Some(line) = fetched {
-            running.log.write_message(0, &format!("Docker engine: {line}")).await;
-        }
+    let reuse = EngineReuse::new(executor, running);
+    if let Some(line) =
+        running.with_deadline(deadline, "fetching the kept layers", reuse.before_start(false)).await?
+    {
+        running.log.write_message(0, &format!("Docker engine: {line}")).await;
     }
     let workspace = mounts::workspace(&running.inputs.workspace, &running.directories);
     let socket = Mount::writable(running.directories.engine.clone(), ENGINE_DIRECTORY);
@@ -86,60 +83,20 @@ pub(super) async fn start(
     let started = running.retry_engine(|| source.with_repull(start));
     let id = running.with_deadline(deadline, "starting the job's Docker engine", started).await?;
     running.log.write_message(0, &format!("Docker engine: started {image}")).await;
-    let copied = running.with_deadline(deadline, "copying images into the job's Docker engine", async {
-        Ok(copy_images(executor, workflow_job(running).as_ref(), &id, &ContainerRole::Engine).await)
-    });
-    if let Some(line) = copied.await? {
+    let copying = reuse.after_start(&id, &ContainerRole::Engine);
+    if let Some(line) =
+        running.with_deadline(deadline, "copying images into the job's Docker engine", copying).await?
+    {
         running.log.write_message(0, &format!("Docker engine: {line}")).await;
     }
     Ok(Some(id))
 }
 
-pub(super) fn workflow_job(running: &RunningAttempt) -> Option<WorkflowJob> {
-    let state = running.node.replica.view();
-    let job = running.task.attempt.job;
-    shortcuts::check(&state, job, Shortcut::PulledImages).ok()?;
-    let run = state.runs().get(&job.run)?;
-    Some((run.repo?, Arc::clone(&run.path), Arc::clone(&state.jobs().get(&job)?.key), run.event.trust()))
-}
-
-/// Gives the engine the images that the job's last engines pulled. The node pulls them itself, as it would for a job
-/// without credentials, so no job can plant or leak one. Returns a line for the log, if there were any.
-pub(super) async fn copy_images(
-    executor: &ContainerExecutor,
-    job: Option<&WorkflowJob>,
-    engine: &ContainerId,
-    role: &ContainerRole,
-) -> Option<String> {
-    let (job, preparing) = job.zip(executor.engine.preparing())?;
-    let mut images = Vec::new();
-    for image in executor.engine_images.of(job) {
-        match executor.engine.ensure_image(&image).await {
-            Ok(()) => images.push(image),
-            Err(error) => {
-                tracing::debug!(image, %error, "cannot pull an image for a job's engine");
-                executor.engine_images.forget(job, &image);
-            }
-        }
-    }
-    if images.is_empty() {
-        return None;
-    }
-    Some(match preparing.load_images(engine, role, &images).await {
-        Ok(()) => format!("has {} from the node", images.join(", ")),
-        Err(error) => format!("starts without images: {error}"),
-    })
-}
-
-/// Notes which images the job's engine has pulled. Call before the engine is stopped.
-pub(super) async fn remember_images(executor: &Arc<ContainerExecutor>, running: &RunningAttempt) {
-    let preparing = executor.engine.preparing().filter(|_| running.inputs.containers.engine.is_some());
-    let Some((preparing, sidecars)) = preparing.zip(executor.engine.sidecars()) else { return };
-    let id = ContainerId(sidecars.names(running.task.attempt, &ContainerRole::Engine, running.task.slot).id);
-    let pulled = tokio::time::timeout(LIST_TIMEOUT, preparing.pulled_images(&id)).await;
-    if let (Some(job), Ok(Ok(pulled))) = (workflow_job(running), pulled) {
-        executor.engine_images.remember(job, pulled);
-    }
+/// Returns the images that the job's engine has pulled. Call before the engine is stopped.
+pub(super) async fn pulled_images(executor: &ContainerExecutor, id: &ContainerId) -> Vec<String> {
+    let Some(preparing) = executor.engine.preparing() else { return Vec::new() };
+    let pulled = tokio::time::timeout(LIST_TIMEOUT, preparing.pulled_images(id)).await;
+    pulled.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Logs the exit code of the job's Docker engine if it has exited. The steps only see failed connections.

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::adopt::adopt;
 use super::machine::ContainerMachine;
 use super::prepare::prepare;
-use super::{actions, docker_server, job_engine, rootless_engine, services, snapshot_build};
+use super::{docker_server, job_engine, reuse, rootless_engine, services};
 use crate::requests::EngineRequests;
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
@@ -72,17 +72,9 @@ impl MachineLifecycle for ContainerMachine {
             {
                 conclusion = Conclusion::new(verdict.outcome(), verdict.reason);
             }
-            if conclusion.outcome == Outcome::Succeeded
-                && running.inputs.is_builder
-                && let Some(id) = self.container.get()
-            {
-                conclusion = snapshot_build::store(self, running, id).await;
-            }
+            let conclusion = reuse::conclude(self, running, conclusion).await;
             let outcome = conclusion.outcome;
             self.expect_similar_job(running);
-            if outcome == Outcome::Succeeded && running.node.replica.view().is_untouched(self.attempt) {
-                job_engine::remember_images(executor, running).await;
-            }
             if outcome == Outcome::Failed && running.has_files {
                 job_engine::log_early_exit(executor, running).await;
                 services::log_early_exits(executor, running).await;
@@ -107,7 +99,7 @@ impl ContainerMachine {
         let setup = running.log.driver().and_then(|driver| driver.setup.as_ref());
         if setup.is_some_and(|setup| setup.report.reuse.next_builder().is_some()) {
             // A job that may get a snapshot has no volume but that of its tools.
-            let for_snapshot = template.clone().with_volumes(actions::for_copying);
+            let for_snapshot = template.clone().with_volumes(reuse::tools::for_copying);
             self.executor.warm.expect_snapshot(self.attempt.job, for_snapshot);
         }
         self.executor.warm.expect(self.attempt.job, template.clone());

@@ -1,12 +1,10 @@
-//! Prepares what a job's container needs: its directories, its image, a snapshot, its volumes and its actions.
+//! Prepares what a job's container needs: its directories, its image, its volumes and its actions.
 //!
 //! Nothing of the job runs here. Each `stopwatch.lap` adds the time since the last lap to a phase of the attempt.
 //!
 //! - The *init* is the first process in the container. It carries out the node's *orders*, such as running a step.
 //! - The *permit* is a file that tells the init until when the job may run without contact to its node.
-//! - A *snapshot* is an image with the result of the job's set-up steps. A *builder* is an attempt that creates one.
 //! - The *runner image* is the image that the cluster builds for jobs that name none.
-//! - The *tool volume* keeps the tools that actions install, for the repository's later jobs.
 //! - A *pin* keeps an image from being evicted for as long as it is held.
 
 use std::collections::BTreeSet;
@@ -24,7 +22,7 @@ use workflow::contexts::payload_text;
 use super::images::ImageSource;
 use super::machine::{ContainerMachine, permit_since_boot};
 use super::start::PreparedContainer;
-use super::{actions, job_image, mounts, snapshot_lookup};
+use super::{actions, job_image, mounts, reuse};
 use crate::requests::EngineRequests;
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
@@ -59,18 +57,11 @@ pub(super) async fn prepare<'m>(
     faults::at(Point::Pulled).await;
     running.stopwatch.lap(Phase::Image);
 
-    let snapshot = Box::pin(snapshot_lookup::decide(machine, running)).await?;
-    pins.extend(snapshot.as_ref().map(|name| executor.pinned_images.pin(name)));
-    let looked_up_snapshot = running.log.driver().is_some_and(|step_driver| step_driver.setup.is_some());
-    running.stopwatch.lap(if looked_up_snapshot { Phase::Snapshot } else { Phase::Image });
-
-    let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
-    let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
+    let reuse = Box::pin(reuse::prepare_container(machine, running, image)).await?;
     running.stopwatch.lap(Phase::Preparation);
 
     let extras = &mut running.inputs.containers.extras;
     let temporary_tool_volume = actions::tool_cache_for_read_only_root(extras);
-    extras.volumes.extend(tool_volume);
     extras.volumes.extend(temporary_tool_volume);
     record_volumes(running).await?;
 
@@ -81,7 +72,7 @@ pub(super) async fn prepare<'m>(
         running.log.write_message(0, &line).await;
     }
 
-    Ok(PreparedContainer { machine, snapshot, action_mounts, keeps_tools, deadline, _pins: pins })
+    Ok(PreparedContainer { machine, reuse, action_mounts, deadline, _pins: pins })
 }
 
 /// Creates the attempt's directories, with the files that the init reads at its start.
@@ -92,7 +83,6 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
     let directories = running.directories.clone();
     let plan = plan::init_plan(&inputs.spec, inputs.workspace.path.clone(), node.options.grace).encode();
     let permit = permit_since_boot(running.permits.current());
-    let is_builder = inputs.is_builder;
     let network = inputs.network.clone();
     let event = Arc::clone(&inputs.event);
     let service_folders = inputs.containers.service_folders();
@@ -105,10 +95,6 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
 
         for folder in &service_folders {
             mounts::create_folder(folder, &directories)?;
-        }
-        if is_builder {
-            // This file makes the init trace the steps.
-            directories.create_trace()?;
         }
         Ok(())
     };

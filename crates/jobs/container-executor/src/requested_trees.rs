@@ -19,8 +19,8 @@ use safe_fs::{Changes, Folder, Inventory};
 use sha2::{Digest, Sha256};
 use traced::blocking;
 
-use super::actions::kept_tools_path;
 use super::machine::ContainerMachine;
+use super::reuse::tools::kept_tools_path;
 use super::{spare_files, spare_recipes};
 use spares::Recipe;
 use spares::Spare;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use containers::kernel::KernelObstacle;
 use containers::sidecar::Bytestream;
 use containers::{ContainerExtras, ContainerId, ContainerRole, Error, Mount, SidecarEngine, SidecarSpec};
-use domain::{Blob, NodeName, Outcome, Resources, TrustLevel};
+use domain::{NodeName, Outcome, Resources, TrustLevel};
 use futures::TryStreamExt;
 use job_protocol::docker_wire::{
-    ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, LargeLayer, NEW_LAYERS_FILE, Report,
+    ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, NEW_LAYERS_FILE, Report,
 };
 use runner_image::{DEFAULT_NAME, NAME_PREFIX};
 use rustix::fs::StatVfsMountFlags;
@@ -20,14 +20,12 @@ use tokio_util::io::StreamReader;
 use traced::blocking;
 
 use super::images::ImageSource;
-use super::job_engine::{copy_images, workflow_job};
-use super::layers::{LayerCache, unchanged_blobs};
-use super::prepared::engine_images::WorkflowJob;
 use super::requests::MAX_ENGINE_TRIES;
-use super::{ContainerExecutor, mounts};
+use super::reuse::{EngineReuse, EngineWork};
+use super::{ContainerExecutor, job_engine, mounts};
 use attempt::attempt_state::{RunningAttempt, container_lease};
 use attempt::disk::directories::AttemptDirectory;
-use attempt::error::EXECUTOR_RETRY_DELAY;
+use attempt::error::{AttemptError, EXECUTOR_RETRY_DELAY};
 
 /// The name of the engine's container among the materials of a job.
 const MATERIAL_NAME: &str = "engine";
@@ -45,6 +43,8 @@ pub(super) enum EngineError {
     Executor(#[from] Error),
     #[error("cannot prepare the job's Docker engine: {0}")]
     Disk(#[from] io::Error),
+    #[error(transparent)]
+    Attempt(#[from] AttemptError),
     /// Holds the last output of the engine's container.
     #[error("the job's Docker engine ended while it started: {0}")]
     Ended(String),
@@ -59,8 +59,7 @@ pub(super) struct RootlessEngine {
     /// Lacks the image.
     spec: SidecarSpec,
     directories: AttemptDirectory,
-    workflow_job: Option<WorkflowJob>,
-    layers: Option<LayerCache>,
+    reuse: EngineReuse,
     /// Whether the job's layers may be spares. Nothing that a stranger's code has had goes to another job.
     may_borrow: bool,
 }
@@ -98,8 +97,7 @@ impl RootlessEngine {
             chosen_image: containers.is_on_host.then(|| running.inputs.image.clone()),
             spec,
             directories,
-            workflow_job: workflow_job(running),
-            layers: LayerCache::new(running),
+            reuse: EngineReuse::new(executor, running),
             may_borrow: executor.spares.are_on() && running.inputs.event.trust() != TrustLevel::Fork,
         }
     }
@@ -130,14 +128,11 @@ impl RootlessEngine {
         let source = ImageSource { executor, name: &image, credentials: None };
         source.with_repull(|| executor.record_image(self.spec.attempt, MATERIAL_NAME, &image)).await?;
         if !self.directories.has_rootless_engine() {
-            if let Some(layers) = &self.layers {
-                let is_lending = self.may_borrow && self.create_root().await?;
-                let spares = is_lending.then_some(&executor.spares);
-                Box::pin(layers.fetch(&self.directories, spares)).await.into_iter().for_each(note);
-            }
+            let has_own_root = self.may_borrow && self.create_root().await?;
+            self.reuse.before_start(has_own_root).await?.into_iter().for_each(note);
             self.directories.mark_rootless_engine()?;
         }
-        let max_bytes = self.layers.as_ref().map_or(0, LayerCache::max_bytes);
+        let max_bytes = self.reuse.max_layer_bytes().unwrap_or(0);
         let mut spec = SidecarSpec { image: image.clone(), ..self.spec.clone() };
         let root = self.directories.engine_root();
         spec.mounts.extend(root.exists().then(|| Mount::writable(root, ENGINE_ROOT)));
@@ -157,10 +152,7 @@ impl RootlessEngine {
             }
         }
         note(format!("started {image}, rootless"));
-        copy_images(executor, self.workflow_job.as_ref(), &id, &self.spec.part)
-            .await
-            .into_iter()
-            .for_each(note);
+        self.reuse.after_start(&id, &self.spec.part).await?.into_iter().for_each(note);
         Ok(())
     }
 
@@ -252,10 +244,9 @@ pub(super) async fn finish(
     running: &mut RunningAttempt,
     outcome: Outcome,
 ) {
-    let may_have_layers = running.directories.has_rootless_engine()
-        || running.directories.engine.join(NEW_LAYERS_FILE).exists();
+    let has_engine = running.directories.has_rootless_engine() || running.inputs.containers.engine.is_some();
     // A build is as good if a later step fails.
-    if !may_have_layers || !matches!(outcome, Outcome::Succeeded | Outcome::Failed) {
+    if !has_engine || !matches!(outcome, Outcome::Succeeded | Outcome::Failed) {
         return;
     }
     let collecting = tokio::time::timeout(ARCHIVE_TIMEOUT, collect(executor, running, outcome));
@@ -275,79 +266,64 @@ async fn collect(
     running: &RunningAttempt,
     outcome: Outcome,
 ) -> Vec<String> {
-    let node = &running.node;
     let Some(sidecars) = executor.engine.sidecars() else { return Vec::new() };
-    if !running.directories.has_rootless_engine() {
-        return Box::pin(collect_from_rootful(sidecars, running)).await;
+    let (mut work, mut lines) = match running.directories.has_rootless_engine() {
+        true => read_rootless(sidecars, running).await,
+        false => Box::pin(read_rootful(executor, sidecars, running)).await,
+    };
+    if outcome != Outcome::Succeeded {
+        work.pulled.clear();
     }
+
+    lines.extend(Box::pin(EngineReuse::new(executor, running).collect(work)).await);
+    lines
+}
+
+/// Also returns lines for the job's log.
+async fn read_rootless(sidecars: &dyn SidecarEngine, running: &RunningAttempt) -> (EngineWork, Vec<String>) {
+    let mut work = EngineWork::default();
+    let mut lines = Vec::new();
     let id = ContainerId(
         sidecars.names(running.task.attempt, &ContainerRole::RootlessEngine, running.task.slot).id,
     );
-    let Ok(mut reports) = sidecars.follow_output(&id).map(Reports::new) else { return Vec::new() };
+    let Ok(mut reports) = sidecars.follow_output(&id).map(Reports::new) else { return (work, lines) };
+
     // What comes before was logged at the start.
     while reports.next().await.is_some_and(|report| report != Report::Ready) {}
-    let mut lines = Vec::new();
-    let mut pulled = Vec::new();
-    let mut large = Vec::new();
-    let mut saved = None;
     while let Some(report) = reports.next().await {
         match report {
             Report::Note(line) => lines.push(line),
-            Report::Pulled(image) => pulled.push(image),
-            Report::Layer(layer) => large.push(layer),
-            Report::Archived => saved = save_layers(running, &large, &mut lines).await,
+            Report::Pulled(image) => work.pulled.push(image),
+            Report::Layer(layer) => work.large_layers.push(layer),
+            Report::Archived => work.has_archived_layers = true,
             Report::Ready | Report::Ended => break,
         }
     }
-
-    if let Some(layers) = LayerCache::new(running).filter(|_| running.directories.engine_root().exists()) {
-        let blobs = match saved {
-            Some(all) => all.into_iter().map(Some).collect(),
-            None => unchanged_blobs(&running.directories, &large).await,
-        };
-        layers.take_back(&running.directories, blobs, &executor.spares).await;
-    }
-
-    let is_untouched =
-        outcome == Outcome::Succeeded && node.replica.view().is_untouched(running.task.attempt);
-    if let Some(job) = workflow_job(running).filter(|_| is_untouched) {
-        executor.engine_images.remember(job, pulled);
-    }
-    lines
+    (work, lines)
 }
 
-/// Returns lines for the job's log.
-async fn collect_from_rootful(sidecars: &dyn SidecarEngine, running: &RunningAttempt) -> Vec<String> {
+/// Also returns lines for the job's log.
+async fn read_rootful(
+    executor: &ContainerExecutor,
+    sidecars: &dyn SidecarEngine,
+    running: &RunningAttempt,
+) -> (EngineWork, Vec<String>) {
     let id = ContainerId(sidecars.names(running.task.attempt, &ContainerRole::Engine, running.task.slot).id);
-    let output = sidecars.finish_engine(&id).await.unwrap_or_else(|error| error.to_string());
+    let mut work =
+        EngineWork { pulled: job_engine::pulled_images(executor, &id).await, ..EngineWork::default() };
     let mut lines = Vec::new();
-    let mut large = Vec::new();
+    if !running.directories.engine.join(NEW_LAYERS_FILE).exists() {
+        return (work, lines);
+    }
+
+    let output = sidecars.finish_engine(&id).await.unwrap_or_else(|error| error.to_string());
     for line in output.lines() {
         match Report::parse(line) {
             Some(Report::Note(note)) => lines.push(note),
-            Some(Report::Layer(layer)) => large.push(layer),
-            Some(Report::Archived) => drop(save_layers(running, &large, &mut lines).await),
+            Some(Report::Layer(layer)) => work.large_layers.push(layer),
+            Some(Report::Archived) => work.has_archived_layers = true,
             _ => lines.push(format!("built layers are not kept: {line}")),
         }
     }
-    lines
-}
-
-/// Returns the blobs of the `large` layers if they are saved. Adds a line for the job's log.
-async fn save_layers(
-    running: &RunningAttempt,
-    large: &[LargeLayer],
-    lines: &mut Vec<String>,
-) -> Option<Vec<Blob>> {
-    let layers = LayerCache::new(running)?;
-    match Box::pin(layers.save(&running.directories, large)).await {
-        Ok((blobs, line)) => {
-            lines.push(line);
-            Some(blobs)
-        }
-        Err(error) => {
-            lines.push(format!("built layers are not kept: {error}"));
-            None
-        }
-    }
+    (work, lines)
 }

@@ -8,7 +8,8 @@ use safe_fs::Folder;
 use storage::caches::{self, Destinations, LocalFolders, Root};
 use traced::blocking;
 
-use super::{ContainerExecutor, snapshot_files};
+use super::ContainerExecutor;
+use super::reuse::setup::files as snapshot_files;
 use spares::Recipe;
 
 /// The directory is empty, or has a part of the spare.

@@ -13,12 +13,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
 use tokio::time::Instant;
-use traced::blocking;
 
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
 use super::memory::MemoryVerdict;
-use super::{actions, docker_server, job_engine, memory, mounts, services, work_link};
+use super::reuse::{self, ContainerReuse};
+use super::{docker_server, job_engine, memory, mounts, services, work_link};
 use crate::requests::EngineRequests;
 use attempt::attempt_state::{RunningAttempt, container_lease};
 use attempt::error::AttemptError;
@@ -28,12 +28,9 @@ use attempt::node::materials::JOB_CONTAINER;
 /// A job whose directories, image and actions are ready. [`super::prepare`] creates it.
 pub(super) struct PreparedContainer<'m> {
     pub(super) machine: &'m ContainerMachine,
-    /// The image of a snapshot that replaces the job's own image.
-    pub(super) snapshot: Option<String>,
+    pub(super) reuse: ContainerReuse,
     /// The mounts with the job's published actions and Node.js.
     pub(super) action_mounts: Vec<Mount>,
-    /// Whether later jobs get the tools that this one installs.
-    pub(super) keeps_tools: bool,
     /// The deadline for the preparation, which includes starting the services.
     pub(super) deadline: Instant,
     /// Keeps the job's images from being evicted until the container uses them.
@@ -62,22 +59,12 @@ impl PreparedMachine for PreparedContainer<'_> {
                 }
             };
             let id = machine.container.get_or_init(|| id);
-            if running.inputs.is_builder {
-                // The engine unmounts the container when it ends, and only some engines name the layer later.
-                let name = id.0.clone();
-                if let Ok(Some(layer)) = blocking(move || safe_fs::whole_upper_layer(&name)).await {
-                    machine.upper_layer.get_or_init(|| layer);
-                }
-            }
 
             // Ask for warm containers for the next jobs only now. Otherwise a warm container and this one could both try
             // to create the slot's network.
             machine.executor.warm.expect_next(running.task.attempt.job, machine.template.get());
 
-            if self.keeps_tools {
-                // Let the job's user write to the volume with the tools.
-                running.unless_killed(actions::open_kept_tools(machine)).await?;
-            }
+            running.unless_killed(self.reuse.connect(machine, running, id)).await?;
             // If the workspace is inside the container, get access to it for the node.
             running.unless_killed(work_link::connect(machine)).await??;
             Ok(())
@@ -121,8 +108,7 @@ impl PreparedContainer<'_> {
         let start_new = || executor.engine.start(spec.clone());
         let id = running.retry_engine(|| image.with_repull(start_new)).await?;
 
-        // A builder needs the engine to have seen the end, because it asks for the container's changes.
-        if let Some(engine) = executor.engine.preparing().filter(|_| !running.inputs.is_builder)
+        if let Some(engine) = executor.engine.preparing().filter(|_| !reuse::reads_changes(running))
             && let Some(process) = running.unless_killed(engine.first_process(&id)).await?
         {
             self.machine.first_process.get_or_init(|| process);
@@ -151,7 +137,7 @@ impl PreparedContainer<'_> {
             attempt: task.attempt,
             fence: task.fence,
             node: node.options.node,
-            image: self.snapshot.clone().unwrap_or_else(|| inputs.image.clone()),
+            image: self.reuse.image.clone().unwrap_or_else(|| inputs.image.clone()),
             control_dir: directories.control.clone(),
             mounts,
             env: inputs.env.clone(),
@@ -214,7 +200,7 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
         return false;
     }
     // These attempts build a snapshot of a job's set-up, or repeat a job to compare its artifacts.
-    if inputs.is_builder || inputs.is_rebuild {
+    if reuse::reads_changes(running) || inputs.is_rebuild {
         return false;
     }
 

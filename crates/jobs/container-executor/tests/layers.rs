@@ -1,6 +1,6 @@
 //! The keys of kept Docker layers.
 
-use container_executor::layers::key_prefix;
+use container_executor::reuse::layers::key_prefix;
 
 #[test]
 fn key_names_its_job_and_leaves_room_for_stamp_and_attempt() {

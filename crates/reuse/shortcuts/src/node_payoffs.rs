@@ -1,23 +1,32 @@
 //! Measures what shortcuts do for the jobs of this node. Times of other machines would not be comparable, so they
 //! stay in the node's memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use cluster_state::JobView;
-use domain::{AttemptDetails, JobId, Phase, Reuse, StepResult};
+use domain::{AttemptDetails, JobId, Phase, StepResult};
 use parking_lot::Mutex;
 
-use crate::{ChangedFiles, Churn, Denial, Loss, Payoff, Shortcut, Usage};
+use crate::{ChangedFiles, Churn, Denial, Loss, Payoff, Terms, Usage};
 
-pub const MEASURED: [Shortcut; 3] = [Shortcut::Setup, Shortcut::Compilers, Shortcut::Layers];
 const MAX_JOBS: usize = 4096;
+
+/// How a shortcut shows in the details of an attempt.
+#[derive(Debug, Clone, Copy)]
+pub struct Gauge {
+    /// Returns a hit, or a miss with its cost.
+    pub usage: fn(&AttemptDetails) -> Usage,
+    /// Whether the shortcut replaces the set-up. It is then judged by the whole job, because later steps can pay for it.
+    /// The others are judged without the set-up, whose snapshot would hide their loss.
+    pub replaces_setup: bool,
+}
 
 #[derive(Default)]
 pub struct JobPayoffs {
-    /// One for each of [`MEASURED`].
-    pub times: [Payoff; MEASURED.len()],
+    /// By the names of the shortcuts.
+    pub times: BTreeMap<&'static str, Payoff>,
     churn: Churn,
 }
 
@@ -30,12 +39,19 @@ pub struct NodePayoffs {
     jobs: Mutex<VecDeque<(u64, SharedPayoffs)>>,
 }
 
-/// What was decided when an attempt began. The default drops nothing and records nothing.
+/// The default drops nothing, and no later attempt sees what it records.
 #[derive(Clone, Default)]
 pub struct AttemptPayoffs {
-    pub shared: SharedPayoffs,
-    /// The shortcuts that the rule allows, each with the reason to drop it.
-    pub allowed: Vec<(Shortcut, Option<Loss>)>,
+    shared: SharedPayoffs,
+    /// The shortcuts that the rule has allowed. A decision holds for the whole attempt.
+    decided: Arc<Mutex<BTreeMap<&'static str, Decision>>>,
+}
+
+#[derive(Clone, Copy)]
+struct Decision {
+    gauge: Gauge,
+    /// The reason to drop the shortcut.
+    loss: Option<Loss>,
 }
 
 impl NodePayoffs {
@@ -48,13 +64,7 @@ impl NodePayoffs {
         }
         // A fork must not be able to take a shortcut from other runs.
         let key = self.hasher.hash_one((run.repo, &run.path, &job.key, &job.name, run.event.trust()));
-        let shared = self.find_or_add(key);
-        let losses = shared.lock().times.each_ref().map(Payoff::loss);
-        let allowed = MEASURED
-            .into_iter()
-            .zip(losses)
-            .filter(|(shortcut, _)| crate::check(state, id, *shortcut).is_ok());
-        Some(AttemptPayoffs { shared, allowed: allowed.collect() })
+        Some(AttemptPayoffs::new(self.find_or_add(key)))
     }
 
     pub fn find_or_add(&self, key: u64) -> SharedPayoffs {
@@ -68,9 +78,17 @@ impl NodePayoffs {
 }
 
 impl AttemptPayoffs {
-    pub fn check(&self, shortcut: Shortcut) -> Result<(), Denial> {
-        let loss = self.allowed.iter().find(|(known, _)| *known == shortcut).and_then(|(_, loss)| *loss);
-        loss.map_or(Ok(()), |loss| Err(Denial::Slower(loss)))
+    #[must_use]
+    pub fn new(shared: SharedPayoffs) -> Self {
+        Self { shared, decided: Arc::default() }
+    }
+
+    /// Call only for a shortcut that the rule allows.
+    pub fn check(&self, terms: &Terms) -> Result<(), Denial> {
+        let Some(gauge) = terms.gauge else { return Ok(()) };
+        let loss = self.shared.lock().times.get(terms.name).and_then(Payoff::loss);
+        let decision = *self.decided.lock().entry(terms.name).or_insert(Decision { gauge, loss });
+        decision.loss.map_or(Ok(()), |loss| Err(Denial::Slower(loss)))
     }
 
     pub fn record_snapshot_hit(&self) {
@@ -84,19 +102,16 @@ impl AttemptPayoffs {
 
     /// Call only for an attempt that has succeeded. If its snapshot has made the whole job slower, its report says so.
     pub fn record(&self, details: &mut AttemptDetails, steps: &[StepResult]) {
+        let decided = self.decided.lock().clone();
         let mut payoffs = self.shared.lock();
-        for (shortcut, payoff) in MEASURED.into_iter().zip(&mut payoffs.times) {
-            let usage = match self.allowed.iter().find(|(known, _)| *known == shortcut) {
-                None => continue,
-                Some((_, Some(_))) => Usage::Dropped,
-                Some(_) if is_hit(shortcut, details) => Usage::Hit,
-                Some(_) => Usage::Miss { cost_millis: cost_of_miss(shortcut, details) },
-            };
-            let millis = measure(shortcut, details, steps);
+        for (name, Decision { gauge, loss }) in decided {
+            let usage = if loss.is_some() { Usage::Dropped } else { (gauge.usage)(details) };
+            let millis = measure(gauge, details, steps);
+            let payoff = payoffs.times.entry(name).or_default();
             payoff.record(usage, millis);
 
             if let Some(report) =
-                details.setup.as_mut().filter(|_| (shortcut, usage) == (Shortcut::Setup, Usage::Hit))
+                details.setup.as_mut().filter(|_| gauge.replaces_setup && usage == Usage::Hit)
                 && let Some(lost) = payoff.lost_millis(millis)
             {
                 report.millis = 0;
@@ -106,36 +121,16 @@ impl AttemptPayoffs {
     }
 }
 
-fn is_hit(shortcut: Shortcut, details: &AttemptDetails) -> bool {
-    match shortcut {
-        Shortcut::Setup => {
-            details.setup.as_ref().is_some_and(|setup| matches!(setup.reuse, Reuse::Hit { .. }))
-        }
-        Shortcut::Compilers => details.build_cache.hits > 0,
-        Shortcut::Layers => details.layers.has_restored,
-        Shortcut::PulledImages | Shortcut::Tools => false,
-    }
-}
-
-fn phase_millis(details: &AttemptDetails, wanted: Phase) -> u64 {
+#[must_use]
+pub fn phase_millis(details: &AttemptDetails, wanted: Phase) -> u64 {
     details.phases.iter().find(|(phase, _)| *phase == wanted).map_or(0, |(_, millis)| u64::from(*millis))
 }
 
-/// A job that has stored nothing of its compilers has spent its last phase on something else.
-fn cost_of_miss(shortcut: Shortcut, details: &AttemptDetails) -> u64 {
-    match shortcut {
-        Shortcut::Setup => phase_millis(details, Phase::Snapshot),
-        Shortcut::Compilers if details.build_cache.stored == 0 => 0,
-        _ => phase_millis(details, Phase::Results),
-    }
-}
-
-/// Returns the milliseconds of the whole job for a snapshot, because later steps can pay for it. The other shortcuts
-/// are judged without the set-up, whose snapshot would hide their loss.
-fn measure(shortcut: Shortcut, details: &AttemptDetails, steps: &[StepResult]) -> u64 {
+/// Returns the milliseconds of the part of a job that the shortcut can change.
+fn measure(gauge: Gauge, details: &AttemptDetails, steps: &[StepResult]) -> u64 {
     let phase = |wanted| phase_millis(details, wanted);
     let all_steps = phase(Phase::Steps) + phase(Phase::PostSteps) + phase(Phase::Results);
-    if shortcut == Shortcut::Setup {
+    if gauge.replaces_setup {
         return all_steps + phase(Phase::Snapshot);
     }
 

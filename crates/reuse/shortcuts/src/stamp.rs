@@ -1,69 +1,33 @@
-//! Keeps a job from work that is too old, or was done with other secrets or allow-lists.
+//! Keeps a job from work that was done with other rights. Pure.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_state::JobView;
-use domain::{AttemptId, NetworkRules, Timestamp};
-use job_context::job_secrets::JobSecrets;
+use domain::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::rule::Denial;
+use crate::Rights;
 
-/// A part of the name of all that a job keeps. Only a job with the same stamp finds it. A stamp reveals no secret.
+/// A part of the name of all that a job keeps. Only a job with the same rights finds it.
 ///
-/// Jobs add to the layers, objects and tools that they got, and keep them again, so the time of saving says nothing about
-/// their age. The stamp therefore changes once in each lifetime, and nothing passes from one period to the next.
+/// Jobs add to the layers, objects and tools that they got, and keep them again, so these would grow for ever. The stamp
+/// therefore changes once in each lifetime, and nothing passes from one period to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamp(pub String);
+pub struct Stamp(String);
 
 impl Stamp {
-    /// `secrets` are those that the job can read. `has_identity` says whether it asks for identity tokens.
-    pub fn for_attempt(
-        state: &JobView,
-        attempt: AttemptId,
-        lifetime: Duration,
-        secrets: &JobSecrets,
-        has_identity: bool,
-    ) -> Result<Self, Denial> {
-        let run = state.runs().get(&attempt.job.run).ok_or(Denial::NoRepository)?;
-        let repo = run.repo.and_then(|repo| state.repos().get(&repo)).ok_or(Denial::NoRepository)?;
-        let began = state.attempts().get(&attempt).map_or(state.now(), |attempt| attempt.placed_at);
-        // What an identity token opens usually depends on the ref.
-        let identity = if has_identity { run.event.git_ref.as_str() } else { "" };
-        // A run in shadow has no identity, and real runs must not get the tools that it has installed.
-        let identity = if state.isolates_shadow(&run.event) { "shadow" } else { identity };
-        Ok(Self::new(period_start(repo.created_at, began, lifetime), secrets, identity))
-    }
-
-    pub fn new(period_start: i128, secrets: &JobSecrets, identity: &str) -> Self {
-        let mut hash = Sha256::new_with_prefix(format!("{period_start}\0{identity}\0"));
-        for version in secrets.all().keys().filter_map(|name| secrets.versions.get(name)) {
-            hash.update(version);
+    #[must_use]
+    pub fn new(period_start: i128, rights: &Rights) -> Self {
+        let mut hash = Sha256::new_with_prefix(format!("rights\0{period_start}\0"));
+        for (kind, right) in rights.entries() {
+            hash.update(format!("{kind}\0{right}\0"));
         }
         Self(hex::encode(&hash.finalize()[..12]))
     }
 
-    /// Returns the stamp for a job with these rules.
-    pub fn under(self, rules: &NetworkRules) -> Self {
-        let Some(hosts) = allowed_hosts(rules) else { return self };
-        Self(hex::encode(&Sha256::digest(format!("{}\0{hosts}", self.0))[..12]))
-    }
-
+    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
-}
-
-/// Describes the lists that block, whoever has set them. None if there are none.
-///
-/// The rule against private addresses does not count, because forks are meant to start from what their base has kept.
-pub fn allowed_hosts(rules: &NetworkRules) -> Option<String> {
-    let lists = rules.blocking().filter(|rule| !rule.allows_public());
-    let lines = BTreeSet::from_iter(
-        lists.map(|rule| Vec::from_iter(rule.list.hosts.iter().map(ToString::to_string)).join(" ")),
-    );
-    (!lines.is_empty()).then(|| Vec::from_iter(lines).join("\n"))
 }
 
 /// Periods count from the repository's registration, so that not all repositories start empty at once.

@@ -1,10 +1,25 @@
-//! The stamps that mark work kept for later jobs.
+//! The rights and stamps that mark work kept for later jobs.
 
 use std::time::Duration;
 
-use domain::{NetworkRules, Timestamp};
+use domain::ListMode::{self, Block, Warn};
+use domain::NetworkRuleSource::{self, Prefix, PrivateAddresses, Repo};
+use domain::{HostList, NetworkRule, NetworkRules, Timestamp};
 use job_context::job_secrets::JobSecrets;
-use shortcuts::stamp::{Stamp, period_start};
+use shortcuts::stamp::period_start;
+use shortcuts::{MissingRight, Rights, Stamp};
+
+fn under(source: fn(String) -> NetworkRuleSource, mode: ListMode, host: &str) -> Rights {
+    let list = HostList { mode, hosts: host.parse().into_iter().collect() };
+    Rights::under(&NetworkRules(vec![NetworkRule { source: source(String::new()), list }]))
+}
+
+fn with_secret(value: &str, version: u8) -> Rights {
+    let mut secrets = JobSecrets::default();
+    secrets.repository.insert("KEY".to_owned(), Ok(value.to_owned()));
+    secrets.versions.insert("KEY".to_owned(), [version; 32]);
+    Rights::default().with_secrets(&secrets)
+}
 
 #[test]
 fn period_lasts_one_lifetime_also_before_the_registration() {
@@ -13,33 +28,39 @@ fn period_lasts_one_lifetime_also_before_the_registration() {
 }
 
 #[test]
-fn stamp_changes_only_with_the_hosts_of_lists_that_block() {
-    use domain::ListMode::{Block, Warn};
-    use domain::NetworkRuleSource::{Prefix, PrivateAddresses, Repo};
-
-    let plain = Stamp("plain".to_owned());
-    let under = |source: fn(String) -> domain::NetworkRuleSource, mode, host: &str| {
-        let list = domain::HostList { mode, hosts: Vec::from_iter(host.parse().ok()) };
-        plain.clone().under(&NetworkRules(vec![domain::NetworkRule { source: source(String::new()), list }]))
-    };
-    assert_eq!(under(Repo, Warn, "a"), plain);
-    assert_eq!(under(PrivateAddresses, Block, "a"), plain);
+fn rights_count_the_lists_that_block_and_the_versions_of_secrets() {
+    assert_eq!(under(Repo, Warn, "a"), Rights::default());
     assert_eq!(under(Repo, Block, "a"), under(Prefix, Block, "a"));
-    assert_ne!(under(Repo, Block, "a"), under(Repo, Block, "b"));
-    assert_ne!(under(Repo, Block, ""), plain);
+    assert_eq!(with_secret("a", 1), with_secret("b", 1));
 }
 
 #[test]
-fn stamp_depends_on_the_version_of_a_secret_but_not_on_its_value() {
-    let with = |value: &str, version: u8| {
-        let mut secrets = JobSecrets::default();
-        secrets.repository.insert("KEY".to_owned(), Ok(value.to_owned()));
-        secrets.versions.insert("KEY".to_owned(), [version; 32]);
-        Stamp::new(0, &secrets, "")
-    };
-    let without = |identity| Stamp::new(0, &JobSecrets::default(), identity);
-    assert_eq!(with("a", 1), with("b", 1));
-    assert_ne!(with("a", 1), with("a", 2));
-    assert_ne!(with("a", 1), without(""));
-    assert_ne!(without("refs/heads/main"), without("refs/heads/side"));
+fn other_rights_give_another_stamp() {
+    let all = [
+        Rights::default(),
+        under(Repo, Block, ""),
+        under(Repo, Block, "a"),
+        under(Repo, Block, "b"),
+        under(PrivateAddresses, Block, ""),
+        under(PrivateAddresses, Block, "a"),
+        with_secret("a", 1),
+        with_secret("a", 2),
+        Rights::default().with_identity("refs/heads/main"),
+        Rights::default().with_identity("refs/heads/side"),
+    ];
+    for (index, one) in all.iter().enumerate() {
+        for other in &all[..index] {
+            assert_ne!(Stamp::new(0, one), Stamp::new(0, other), "{one:?} {other:?}");
+        }
+    }
+}
+
+#[test]
+fn job_needs_the_secrets_and_the_network_of_what_it_takes() {
+    let plain = Rights::default();
+    let fork = under(PrivateAddresses, Block, "");
+    assert_eq!(with_secret("a", 1).check_covers(&plain), Ok(()));
+    assert_eq!(plain.check_covers(&with_secret("a", 1)), Err(MissingRight::Secrets));
+    assert_eq!(fork.check_covers(&plain), Err(MissingRight::Network));
+    assert_eq!(plain.check_covers(&fork), Err(MissingRight::Network));
 }

@@ -24,8 +24,7 @@ use crate::steps::log_pump::LogPump;
 use crate::work::Task;
 use network_watch::AttemptNetwork;
 use permit::PermitWriter;
-use shortcuts::node_payoffs::AttemptPayoffs;
-use shortcuts::{Denial, Shortcut, Stamp};
+use shortcuts::JobShortcuts;
 use timing::Stopwatch;
 
 pub struct RunningAttempt {
@@ -34,9 +33,7 @@ pub struct RunningAttempt {
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) files: Arc<JobFiles>,
     pub inputs: JobInputs,
-    /// Marks the work that the job keeps for later jobs.
-    pub stamp: Result<Stamp, Denial>,
-    pub payoffs: AttemptPayoffs,
+    pub shortcuts: JobShortcuts,
     pub layer_use: Arc<parking_lot::Mutex<domain::LayerUse>>,
     pub directories: AttemptDirectory,
     pub(crate) disk: Arc<WatchedAttempt>,
@@ -60,13 +57,6 @@ pub fn container_lease(task: &Task) -> Lease {
 impl RunningAttempt {
     pub fn action_provider(&self) -> ActionProvider {
         ActionProvider::new(&self.node, &self.machine, &self.files, &self.inputs)
-    }
-
-    /// Returns the stamp of the earlier work that the job may take.
-    pub fn check_shortcut(&self, shortcut: Shortcut) -> Result<Stamp, Denial> {
-        shortcuts::check(&self.node.replica.view(), self.task.attempt.job, shortcut)?;
-        self.payoffs.check(shortcut)?;
-        self.stamp.clone()
     }
 
     /// Returns whether the job was cancelled or preempted, even if the leader's stop request has not arrived

@@ -12,7 +12,6 @@ use domain::{
 };
 use job_context::contexts::{self, JobFacts, Platform, environment, identity_claims};
 use job_context::job_secrets::SecretError;
-use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use job_protocol::work_wire::{CONTAINER_HOME, CONTAINER_PATHS_VARIABLE};
 use job_services::Access;
 use storage::logs::FilterSettings;
@@ -27,8 +26,8 @@ use super::head_checkout::{find_head_ref, without_head_ref};
 use super::mark_rules::{self, JobToken};
 use super::network::JobNetwork;
 use super::notices::{excluded_notice, influence_notice, shadow_notice, warm_up_notice};
+use super::setup;
 use super::tokens::Tokens;
-use super::{compiler_caches, setup};
 use crate::error::AttemptError;
 use crate::machine::size::JobSize;
 use crate::machine::workspace::{Workspace, github_folder};
@@ -68,7 +67,7 @@ pub struct JobInputs {
     /// How long the attempt is kept if it fails. None unless its run is for debugging.
     pub(crate) keep: Option<Duration>,
     /// Log lines that tell the user which secrets, volumes or Docker engine this run is denied.
-    pub(crate) restriction_notices: Vec<String>,
+    pub restriction_notices: Vec<String>,
     /// The names of the secrets that the job gets and appears to use, for the audit log.
     pub(crate) used_secrets: Vec<String>,
     pub(crate) mark_rules: MarkRules,
@@ -334,9 +333,6 @@ impl JobInputs {
         if let Some((access, caches)) = tokens.toolkit.zip(caches) {
             inputs.has_toolkit = true;
             inputs.env.extend(access.variables(own_attempt, &caches));
-            let compilers = compiler_caches::choose(&state, own_attempt.job, &spec)
-                .filter(|_| !is_remote && caches.mode().restores() && *spec.setup_steps != Some(0));
-            inputs.env.extend(compilers.map(|names| (COMPILER_CACHES_VARIABLE.to_owned(), names)));
             inputs.add_identity(node, &state, own_attempt, &access);
             // Register the token for masking, under a name that no repository secret can have.
             inputs.secrets.insert(RUNTIME_TOKEN.to_owned(), access.secret);

@@ -1,7 +1,6 @@
 //! What a job gets when it starts: containers, variables, secrets and tokens.
 
 pub(crate) mod api_route;
-pub(crate) mod compiler_caches;
 pub mod containers;
 pub mod error;
 pub mod folders;
@@ -14,6 +13,7 @@ pub(crate) mod mark_rules;
 pub(crate) mod network;
 pub(crate) mod notices;
 pub mod plan;
+pub(crate) mod rights;
 mod setup;
 pub mod tokens;
 pub(crate) mod variables;

@@ -40,7 +40,6 @@ use crate::node::services::NodeServices;
 use crate::steps::outcome::{Conclusion, StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use shells::AttemptShells;
-use shortcuts::Shortcut;
 use shortcuts::node_payoffs::AttemptPayoffs;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
@@ -108,10 +107,10 @@ async fn open_and_run(
     server: Option<&job_services::Server>,
 ) -> AttemptResult {
     let adopted = task.adopted;
-    match RunningAttempt::open(node, Arc::clone(&machine) as Arc<dyn Machine>, task, stopwatch).await {
-        Ok(mut running) => {
-            running.drop_slow_shortcuts(payoffs);
-            if let Some((server, stamp)) = server.zip(running.check_shortcut(Shortcut::Compilers).ok()) {
+    match RunningAttempt::open(node, Arc::clone(&machine) as Arc<dyn Machine>, task, stopwatch, payoffs).await
+    {
+        Ok(running) => {
+            if let Some((server, stamp)) = server.zip(running.shortcuts.stamp()) {
                 server.set_stamp(stamp.as_str());
             }
             Box::pin(run_to_end(running, &*machine)).await

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use common::error::with_context;
-use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use traced::{blocking, spawn_blocking};
 
 use crate::attempt_state::network_watch::AttemptNetwork;
@@ -15,28 +14,14 @@ use crate::disk::stored;
 use crate::disk::watched::WatchedAttempt;
 use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
-use crate::inputs::{plan, tokens, variables};
+use crate::inputs::{plan, rights, tokens, variables};
 use crate::job_files::JobFiles;
 use crate::machine::Machine;
-use crate::node::permissions::JobPermissions;
-use crate::node::secrets::only_mentioned;
 use crate::node::services::NodeServices;
 use crate::steps::driver::StepDriver;
 use crate::steps::log_pump::LogPump;
 use crate::work::Task;
 use shortcuts::node_payoffs::AttemptPayoffs;
-use shortcuts::{Denial, Shortcut, Stamp};
-
-fn stamp_of(node: &NodeServices, task: &Task, tokens: &tokens::Tokens) -> Result<Stamp, Denial> {
-    // The job may have started with other secrets, or with what an earlier release gave it.
-    if task.adopted {
-        return Err(Denial::Adopted);
-    }
-    let state = node.replica.view();
-    let secrets = only_mentioned(&state, task.attempt.job, tokens.secrets.clone());
-    let has_identity = JobPermissions::of(&state, task.attempt.job).asks_for_identity;
-    Stamp::for_attempt(&state, task.attempt, node.options.snapshot_lifetime, &secrets, has_identity)
-}
 
 impl RunningAttempt {
     pub(super) async fn open(
@@ -44,6 +29,7 @@ impl RunningAttempt {
         machine: Arc<dyn Machine>,
         task: Task,
         stopwatch: Stopwatch,
+        payoffs: AttemptPayoffs,
     ) -> Result<Self, AttemptError> {
         let attempt = task.attempt;
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
@@ -68,7 +54,7 @@ impl RunningAttempt {
         let tokens = tokens.map_err(|error| {
             AttemptError::node(with_context("cannot get the job's tokens and secrets", error))
         })?;
-        let stamp = stamp_of(&node, &task, &tokens).map(|stamp| stamp.under(&network.rules));
+        let secrets = tokens.secrets.clone();
         // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.
         let read = spawn_blocking({
             let node = Arc::clone(&node);
@@ -89,6 +75,7 @@ impl RunningAttempt {
         });
         let (driver, inputs) =
             read.await.map_err(|join| AttemptError::job(with_context("cannot prepare the job", join)))??;
+        let shortcuts = rights::read(&node, &task, &inputs, secrets, &network.rules, payoffs);
         let audited = node.peer.audit_secrets(attempt, inputs.used_secrets.clone()).await;
         audited.map_err(AttemptError::node)?;
         let events = plan::max_events(&inputs.spec);
@@ -116,8 +103,7 @@ impl RunningAttempt {
             node,
             task,
             inputs,
-            stamp,
-            payoffs: AttemptPayoffs::default(),
+            shortcuts,
             layer_use: Arc::default(),
             directories,
             log,
@@ -128,15 +114,5 @@ impl RunningAttempt {
             machine,
             stopwatch,
         })
-    }
-
-    /// Call before the machine is prepared.
-    pub(super) fn drop_slow_shortcuts(&mut self, payoffs: AttemptPayoffs) {
-        if let Err(denial) = payoffs.check(Shortcut::Compilers)
-            && self.inputs.env.remove(COMPILER_CACHES_VARIABLE).is_some()
-        {
-            self.inputs.restriction_notices.push(format!("compilers start without their caches: {denial}"));
-        }
-        self.payoffs = payoffs;
     }
 }

@@ -32,6 +32,18 @@ pub struct MarkRules {
 }
 
 impl MarkRules {
+    /// Returns whether any step of the job may need the mark.
+    #[must_use]
+    pub fn may_mark(&self) -> bool {
+        if self.from_start.is_some() || self.has_identity || self.has_words || self.token.is_some() {
+            return true;
+        }
+        !self.secrets.is_empty() && {
+            let reads = ContextReads::from_job(&self.spec);
+            self.secrets.keys().any(|name| reads.may_pass_on("secrets", name))
+        }
+    }
+
     /// Returns None if the order can only change the job's own files and results.
     #[must_use]
     pub fn cause_for(&self, order: &StepOrder) -> Option<MarkCause> {

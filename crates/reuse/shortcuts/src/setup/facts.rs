@@ -52,6 +52,14 @@ impl Facts {
         self.0.contains_key(name)
     }
 
+    /// Returns whether a step sets this input, whatever its value.
+    pub fn has_input(&self, input: &str) -> bool {
+        self.0
+            .keys()
+            .filter_map(|name| name.strip_prefix("the input "))
+            .any(|name| name.eq_ignore_ascii_case(input))
+    }
+
     /// Fails with the first difference.
     pub fn check_same(&self, now: &Self) -> Result<(), Difference> {
         let differs = |name: &&String| self.0.get(*name) != now.0.get(*name);

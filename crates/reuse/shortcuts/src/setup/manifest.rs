@@ -11,16 +11,22 @@ use super::error::Difference;
 use super::facts::Facts;
 use super::recording::{Recording, cache_inputs, facts_of};
 use super::tracked::TrackedInputs;
+use crate::Rights;
 
 pub const MAX_MANIFEST_BYTES: usize = 16 << 20;
 
-/// Stored in a blob. A change to it needs a new [`domain::CacheEntry::SNAPSHOT_MANIFEST`].
+/// Begins the blob of a manifest. Those of release 0.6 lack it, and prove neither their rights nor that their installs are
+/// fixed.
+pub const HEADER: &[u8] = b"\xfftroupe set-up manifest 2\n";
+
+/// Stored in a blob. A change to it needs a new [`HEADER`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {
     /// The number of the run whose set-up was repeated.
     pub run_number: u64,
     /// How long the steps took that the snapshot replaces.
     pub millis: u32,
+    pub rights: Rights,
     pub container: Facts,
     pub recording: Recording,
     /// None if the set-up has no checkout.

@@ -51,6 +51,15 @@ pub struct RecordedHash {
 }
 
 impl Recording {
+    /// Returns whether the checkout may have fetched submodules or large files.
+    #[must_use]
+    pub fn has_other_sources(&self) -> bool {
+        let checkouts = self.orders.iter().filter(|order| order.is_checkout);
+        checkouts
+            .map(|order| &order.facts)
+            .any(|facts| facts.has_input("submodules") || facts.has_input("lfs"))
+    }
+
     /// Leaves out the last order if it is only the head of a script.
     pub fn whole_orders(&self) -> &[RecordedOrder] {
         self.orders.split_last().filter(|(last, _)| last.is_head()).map_or(&self.orders, |(_, others)| others)

@@ -19,17 +19,18 @@ use tokio::time::Instant;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use traced::blocking;
 
-use super::machine::ContainerMachine;
-use super::snapshot_error::{BuildError, SnapshotError};
-use super::snapshot_lookup::{container_facts, image_id, snapshot_key};
+use super::error::{BuildError, SnapshotError};
+use super::lookup::{container_facts, image_id, snapshot_key};
+use crate::machine::ContainerMachine;
 use attempt::attempt_state::RunningAttempt;
 use attempt::disk::checked_out::CheckedOut;
 use attempt::error::AttemptError;
 use attempt::inputs::listing::list_commit;
 use attempt::job_files::cache_lookup;
 use attempt::steps::outcome::Conclusion;
+use shortcuts::Rights;
 use shortcuts::setup::error::Obstacle;
-use shortcuts::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
+use shortcuts::setup::manifest::{HEADER, MAX_MANIFEST_BYTES, Manifest};
 use shortcuts::setup::recording::{Recorder, Recording};
 use shortcuts::setup::run_variables;
 use shortcuts::setup::tracked::TrackedInputs;
@@ -38,7 +39,7 @@ use spares::Recipe;
 const MAX_TRACE_BYTES: u64 = 256 << 20;
 
 /// Returns the attempt's outcome. The container must have ended, and its steps must have succeeded.
-pub(super) async fn store(
+pub(crate) async fn store(
     machine: &ContainerMachine,
     running: &mut RunningAttempt,
     id: &ContainerId,
@@ -100,6 +101,7 @@ async fn build(
     let manifest = Manifest {
         run_number: state.runs().get(&job.run).map_or(0, |run| run.number),
         millis: origin_millis(&state, job.run).unwrap_or(0).saturating_add(head_millis),
+        rights: used_rights(running, &recording),
         container: container_facts(machine, running, &base_image),
         recording,
         tracked,
@@ -121,6 +123,12 @@ async fn build(
         base_image,
     });
     Ok(files.size)
+}
+
+/// The right to private sources counts only if the checkout has asked for such files.
+fn used_rights(running: &RunningAttempt, recording: &Recording) -> Rights {
+    let rights = running.shortcuts.rights.clone();
+    if recording.has_other_sources() { rights } else { rights.without_sources() }
 }
 
 /// Returns how long the set-up took in the job that asked for the snapshot. A traced one is slower.
@@ -308,7 +316,7 @@ impl<W: Write> Write for CountingWriter<W> {
 }
 
 async fn store_manifest(running: &RunningAttempt, manifest: &Manifest) -> Result<Blob, BuildError> {
-    let bytes = codec::encode(manifest).map_err(io::Error::from)?;
+    let bytes = [HEADER, &codec::encode(manifest).map_err(io::Error::from)?].concat();
     if bytes.len() > MAX_MANIFEST_BYTES {
         return Err(Obstacle::ManifestTooLarge.into());
     }

@@ -14,16 +14,16 @@ use storage::snapshots::{self, NewTimes, Tree};
 use tokio::sync::mpsc;
 use traced::{blocking, spawn_blocking};
 
-use super::ContainerExecutor;
-use super::machine::ContainerMachine;
-use super::snapshot_error::SnapshotError;
-use super::spare_files;
+use super::error::SnapshotError;
+use crate::ContainerExecutor;
+use crate::machine::ContainerMachine;
+use crate::spare_files;
 use attempt::machine::step::StepContext;
 use attempt::node::services::NodeServices;
 use spares::Spare;
 
 /// Returns the name of the snapshot's image. Reads the blob only if the image does not exist yet.
-pub(super) async fn ensure_image(
+pub(crate) async fn ensure_image(
     executor: &ContainerExecutor,
     blob: Blob,
     offset: u64,
@@ -51,14 +51,14 @@ pub(super) async fn ensure_image(
     Ok(name)
 }
 
-pub(super) async fn unpack_trees(node: &NodeServices, blob: Blob, to: PathBuf) -> io::Result<()> {
+pub(crate) async fn unpack_trees(node: &NodeServices, blob: Blob, to: PathBuf) -> io::Result<()> {
     let archive = node.storage.fetch_and_open(blob).await;
     let unpack = move || std::fs::create_dir_all(&to).and_then(|()| snapshots::unpack_trees(archive?, &to));
     blocking(unpack).await
 }
 
 /// Puts the files in place that the steps of a reused set-up would have made.
-pub(super) async fn restore_setup(machine: &ContainerMachine, step: &StepContext) -> io::Result<()> {
+pub(crate) async fn restore_setup(machine: &ContainerMachine, step: &StepContext) -> io::Result<()> {
     let unpacked = machine.directories.snapshot_trees();
     let write_guard = step.write_guard.clone();
     let passage = machine.passage().await;

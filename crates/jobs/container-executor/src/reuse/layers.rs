@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use common::size;
-use domain::{AttemptId, Blob, CacheEntry, LayerUse, Material, MaterialKind};
+use domain::{
+    AttemptDetails, AttemptId, Blob, CacheEntry, LayerUse, Material, MaterialKind, Phase, TrustLevel,
+};
 use futures::future::{join_all, try_join_all};
 use job_context::contexts;
 use job_protocol::docker_wire::{
@@ -21,24 +23,35 @@ use sha2::{Digest, Sha256};
 use storage::caches::{CacheAccess, SaveDenied};
 use traced::blocking;
 
+use super::driver::{Miss, Shortcut};
+use crate::ContainerExecutor;
 use attempt::attempt_state::RunningAttempt;
 use attempt::disk::directories::AttemptDirectory;
+use attempt::error::AttemptError;
 use attempt::job_files::cache_lookup::record_use;
 use attempt::node::services::NodeServices;
-use shortcuts::{Denial, Shortcut, Stamp};
+use shortcuts::node_payoffs::phase_millis;
+use shortcuts::{Basis, Gauge, Stamp, Terms, Usage};
 use spares::Recipe;
-use spares::{Again, Spare, Spares};
+use spares::{Again, Spare};
 
 /// The file in the staging directory that has the blob of each large layer that the job starts with, by its number.
 const STARTED_WITH_FILE: &str = "large-layers";
-const MISS: &str = "starts without the kept layers";
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SaveError {
+pub(super) enum NoLayers {
+    #[error("they have expired, or were built with other rights")]
+    OtherStamp,
+    #[error("one of them has been removed from the caches")]
+    Incomplete,
+    #[error(transparent)]
+    Disk(io::Error),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SaveError {
     #[error(transparent)]
     Denied(#[from] SaveDenied),
-    #[error(transparent)]
-    Fresh(#[from] Denial),
     #[error(transparent)]
     Disk(#[from] io::Error),
     #[error(transparent)]
@@ -49,16 +62,19 @@ pub(super) enum SaveError {
     UnknownLayers,
 }
 
-pub(super) struct LayerCache {
+#[derive(Clone)]
+pub(super) struct Layers {
+    executor: Arc<ContainerExecutor>,
     node: Arc<NodeServices>,
     attempt: AttemptId,
     access: CacheAccess,
     /// The start of the keys of this job's layers, up to the last slash.
     prefix: String,
-    /// The stamp of the layers that the job starts with.
-    takes: Result<Stamp, Denial>,
-    /// The stamp of the layers that the job saves.
-    keeps: Result<Stamp, Denial>,
+    directories: AttemptDirectory,
+    /// Whether the engine gets large layers from the node's spares.
+    is_lending: bool,
+    /// The blobs of the large layers, once they are saved.
+    saved: Option<Vec<Blob>>,
     used: Arc<Mutex<LayerUse>>,
 }
 
@@ -73,8 +89,60 @@ pub fn key_prefix(workflow: &str, job: &str) -> String {
     format!("docker-layers/{file:.40}/{job:.50}/{}/", hex::encode(&hash.finalize()[..16]))
 }
 
-impl LayerCache {
-    pub(super) fn new(running: &RunningAttempt) -> Option<Self> {
+impl Shortcut for Layers {
+    const TERMS: Terms = Terms {
+        name: "layers",
+        basis: Basis::EarlierAnswers,
+        can_be_turned_off: false,
+        lowest_trust: TrustLevel::OutsideEvent,
+        gauge: Some(Gauge { usage, replaces_setup: false }),
+    };
+    type Found = CacheEntry;
+    type Error = NoLayers;
+    type Work = Vec<LargeLayer>;
+
+    /// Returns the set of the nearest ref.
+    async fn find(&mut self, stamp: &Stamp) -> Result<CacheEntry, Miss<NoLayers>> {
+        let state = self.node.replica.view();
+        let entries = self.access.restorable(&state);
+        let is_whole = |set: &CacheEntry| {
+            entries.iter().filter_map(|entry| entry.number_in(set)).count() == set.large_layers()
+        };
+
+        let sets = self.sets(stamp.as_str());
+        let missing = if sets.is_empty() { NoLayers::OtherStamp } else { NoLayers::Incomplete };
+        sets.into_iter().find(is_whole).ok_or(Miss::Unfit(missing))
+    }
+
+    async fn install(&mut self, set: CacheEntry) -> Result<Option<String>, Miss<NoLayers>> {
+        let line = self.provide(&set).await.map_err(|error| Miss::Unfit(NoLayers::Disk(error)))?;
+        Ok(Some(line))
+    }
+
+    async fn do_without(&mut self, miss: Miss<NoLayers>) -> Result<Option<String>, AttemptError> {
+        Ok((!self.sets("").is_empty()).then(|| format!("starts without the kept layers: {miss}")))
+    }
+
+    async fn collect(&mut self, large: Vec<LargeLayer>, stamp: &Stamp) -> Option<String> {
+        Some(match self.save(&large, stamp).await {
+            Ok((blobs, line)) => {
+                self.saved = Some(blobs);
+                line
+            }
+            Err(error) => format!("built layers are not kept: {error}"),
+        })
+    }
+}
+
+fn usage(details: &AttemptDetails) -> Usage {
+    match details.layers.has_restored {
+        true => Usage::Hit,
+        false => Usage::Miss { cost_millis: phase_millis(details, Phase::Results) },
+    }
+}
+
+impl Layers {
+    pub(super) fn new(executor: &Arc<ContainerExecutor>, running: &RunningAttempt) -> Option<Self> {
         let state = running.node.replica.view();
         let attempt = running.task.attempt;
         let access = contexts::cache_access(&state, attempt.job)?;
@@ -84,62 +152,42 @@ impl LayerCache {
         // The two engines have different archives, and root must not run what a job without root has left.
         let is_rootful = running.inputs.containers.engine.is_some();
         let prefix = if is_rootful { format!("{}-rootful/", prefix.trim_end_matches('/')) } else { prefix };
-        let takes = running.check_shortcut(Shortcut::Layers);
-        let keeps = shortcuts::check_may_keep(&state, attempt.job, Shortcut::Layers)
-            .and(running.payoffs.check(Shortcut::Layers))
-            .and(running.stamp.clone());
-        let used = Arc::clone(&running.layer_use);
-        Some(Self { node: Arc::clone(&running.node), attempt, access, prefix, takes, keeps, used })
+        Some(Self {
+            executor: Arc::clone(executor),
+            node: Arc::clone(&running.node),
+            attempt,
+            access,
+            prefix,
+            directories: running.directories.clone(),
+            is_lending: false,
+            saved: None,
+            used: Arc::clone(&running.layer_use),
+        })
     }
 
-    /// Returns the size limit of a new archive, which is 0 if the job may save none.
-    pub(super) fn max_bytes(&self) -> u64 {
+    pub(super) fn lending(self, is_lending: bool) -> Self {
+        Self { is_lending, ..self }
+    }
+
+    /// Returns the size limit of a new archive, which is 0 if the job saves none.
+    pub(super) fn max_bytes(&self, _stamp: &Stamp) -> u64 {
         let limit = self.node.options.cache.bytes.min(self.node.caches_quota());
-        if self.keeps.is_ok() && self.access.check_save().is_ok() { limit } else { 0 }
+        if self.access.check_save().is_ok() { limit } else { 0 }
     }
 
-    /// Puts the nearest layers where the engine finds them, and lends it those that are among the `spares`. Returns a line
-    /// for the log, if there are any.
-    pub(super) async fn fetch(
-        &self,
-        directories: &AttemptDirectory,
-        spares: Option<&Spares>,
-    ) -> Option<String> {
-        if let Err(error) = tokio::fs::create_dir_all(directories.engine.join(OLD_LARGE_LAYERS)).await {
-            return Some(format!("{MISS}: {error}"));
-        }
-
+    /// Returns the job's sets of layers whose stamps begin with `stamp`, those of the nearest ref first.
+    fn sets(&self, stamp: &str) -> Vec<CacheEntry> {
         let state = self.node.replica.view();
-        let entries = self.access.restorable(&state);
-        let mut sets = entries.clone();
-        sets.retain(|entry| entry.is_layer_set() && entry.key.starts_with(&self.prefix));
-        sets.first()?;
-
-        let stamp = match &self.takes {
-            Ok(stamp) => stamp.as_str(),
-            Err(denial) => return Some(format!("{MISS}: {denial}")),
-        };
-        sets.retain(|set| set.key[self.prefix.len()..].starts_with(stamp));
-        let is_whole = |set: &CacheEntry| {
-            entries.iter().filter_map(|entry| entry.number_in(set)).count() == set.large_layers()
-        };
-        let set = match sets.iter().find(|set| is_whole(set)) {
-            Some(set) => set,
-            None if sets.is_empty() => {
-                return Some(format!("{MISS}: they have expired, or were built with other secrets"));
-            }
-            None => return Some(format!("{MISS}: one of them has been removed from the caches")),
-        };
-        Some(self.provide(set, directories, spares).await.unwrap_or_else(|error| format!("{MISS}: {error}")))
+        let start = format!("{}{stamp}", self.prefix);
+        let entries = self.access.restorable(&state).into_iter();
+        entries.filter(|entry| entry.is_layer_set() && entry.key.starts_with(&start)).cloned().collect()
     }
 
-    /// Returns a line for the log.
-    async fn provide(
-        &self,
-        set: &CacheEntry,
-        directories: &AttemptDirectory,
-        spares: Option<&Spares>,
-    ) -> io::Result<String> {
+    /// Puts the layers where the engine finds them. Returns a line for the log.
+    async fn provide(&self, set: &CacheEntry) -> io::Result<String> {
+        let directories = &self.directories;
+        tokio::fs::create_dir_all(directories.engine.join(OLD_LARGE_LAYERS)).await?;
+
         let state = self.node.replica.view();
         let restorable = self.access.restorable(&state).into_iter();
         let large = Vec::from_iter(restorable.filter_map(|entry| Some((entry.number_in(set)?, entry))));
@@ -150,8 +198,7 @@ impl LayerCache {
                 .await?;
         }
 
-        let provided =
-            large.iter().map(|(number, entry)| self.provide_large(*number, entry, directories, spares));
+        let provided = large.iter().map(|(number, entry)| self.provide_large(*number, entry));
         let copied: u64 = try_join_all(provided).await?.into_iter().sum();
         let blobs = BTreeMap::from_iter(large.iter().map(|(number, entry)| (*number, entry.blob())));
         tokio::fs::create_dir_all(&directories.staging).await?;
@@ -171,17 +218,17 @@ impl LayerCache {
     }
 
     /// Returns the size of the archive that the engine must unpack, which is 0 for a spare.
-    async fn provide_large(
-        &self,
-        number: usize,
-        entry: &CacheEntry,
-        directories: &AttemptDirectory,
-        spares: Option<&Spares>,
-    ) -> io::Result<u64> {
+    async fn provide_large(&self, number: usize, entry: &CacheEntry) -> io::Result<u64> {
+        let directories = &self.directories;
         let name = number.to_string();
         let shelf = directories.engine_root().join(LENT_LAYERS);
-        if let Some(spares) = spares
-            && spares.take(self.recipe(entry.blob()), shelf.join(&name), Again::Likely).await.is_some()
+        if self.is_lending
+            && self
+                .executor
+                .spares
+                .take(self.recipe(entry.blob()), shelf.join(&name), Again::Likely)
+                .await
+                .is_some()
         {
             return Ok(0);
         }
@@ -201,12 +248,8 @@ impl LayerCache {
     }
 
     /// Stores the archives that the engine has written. Returns the blobs of the large `layers`, and a line for the log.
-    pub(super) async fn save(
-        &self,
-        directories: &AttemptDirectory,
-        layers: &[LargeLayer],
-    ) -> Result<(Vec<Blob>, String), SaveError> {
-        let stamp = self.keeps.clone()?;
+    async fn save(&self, layers: &[LargeLayer], stamp: &Stamp) -> Result<(Vec<Blob>, String), SaveError> {
+        let directories = &self.directories;
         self.access.check_save_by(&self.node.replica.view(), self.attempt)?;
         if layers.len() > MAX_LARGE_LAYERS {
             return Err(SaveError::UnknownLayers);
@@ -227,8 +270,8 @@ impl LayerCache {
         let rest = self.store(&archives, u64::MAX).await?;
 
         let total = large.iter().map(|blob| blob.size).sum::<u64>() + rest.size;
-        if total > self.max_bytes() {
-            return Err(SaveError::TooLarge(self.max_bytes()));
+        if total > self.max_bytes(stamp) {
+            return Err(SaveError::TooLarge(self.max_bytes(stamp)));
         }
 
         let key = format!("{}{}-{}", self.prefix, stamp.as_str(), self.attempt.to_string().replace('/', "-"));
@@ -262,12 +305,17 @@ impl LayerCache {
     }
 
     /// Keeps the layers that a rootless engine has reported as spares. Its processes must have ended.
-    pub(super) async fn take_back(
-        &self,
-        directories: &AttemptDirectory,
-        blobs: Vec<Option<Blob>>,
-        spares: &Spares,
-    ) {
+    pub(super) async fn take_back(&mut self, large: &[LargeLayer]) {
+        let directories = &self.directories;
+        if !directories.engine_root().exists() {
+            return;
+        }
+        let blobs = match self.saved.take() {
+            Some(all) => all.into_iter().map(Some).collect(),
+            None => unchanged_blobs(directories, large).await,
+        };
+
+        let spares = &self.executor.spares;
         let shelf = directories.engine_root().join(RETURNED_LAYERS);
         for (number, blob) in blobs.into_iter().enumerate() {
             let Some(recipe) = blob.map(|blob| self.recipe(blob)) else { continue };
@@ -286,10 +334,7 @@ impl LayerCache {
 }
 
 /// Returns the blob of each layer that the job has started with, and None for the others.
-pub(super) async fn unchanged_blobs(
-    directories: &AttemptDirectory,
-    layers: &[LargeLayer],
-) -> Vec<Option<Blob>> {
+async fn unchanged_blobs(directories: &AttemptDirectory, layers: &[LargeLayer]) -> Vec<Option<Blob>> {
     let bytes = tokio::fs::read(directories.staging.join(STARTED_WITH_FILE)).await.unwrap_or_default();
     let blobs: BTreeMap<usize, Blob> = codec::decode(&bytes, bytes.len()).unwrap_or_default();
 

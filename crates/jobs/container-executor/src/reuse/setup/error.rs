@@ -7,11 +7,11 @@ use workflow::setup::NoSetup;
 
 use attempt::inputs::listing::ListingError;
 use shortcuts::setup::error::{Difference, Obstacle};
-use shortcuts::{ChangedFiles, Denial};
+use shortcuts::{ChangedFiles, MissingRight};
 
 /// Why this node cannot read or write a snapshot's files.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SnapshotError {
+pub(crate) enum SnapshotError {
     #[error("this node runs jobs as plain processes")]
     PlainProcesses,
     #[error("its files are gone")]
@@ -24,17 +24,19 @@ pub(super) enum SnapshotError {
 
 /// Why a job runs its set-up itself.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Miss {
+pub(crate) enum NoSnapshot {
     #[error(transparent)]
     NoSetup(#[from] NoSetup),
-    #[error(transparent)]
-    Denied(#[from] Denial),
+    #[error("cannot use the snapshot: {0}")]
+    Rights(#[from] MissingRight),
     #[error("a snapshot cannot hold the container's volumes or tmpfs")]
     Volumes,
     #[error("the job's id is too long")]
     IdTooLong,
     #[error("there is no snapshot yet")]
-    NoSnapshot,
+    NotBuilt,
+    #[error("the snapshot was built by another release of Troupe")]
+    OtherRelease,
     #[error("the snapshot has expired")]
     Expired,
     #[error(transparent)]
@@ -53,7 +55,7 @@ pub(super) enum Miss {
 
 /// Completes the sentence "no snapshot: ...".
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BuildError {
+pub(crate) enum BuildError {
     #[error(transparent)]
     Obstacle(#[from] Obstacle),
     #[error("its repository is gone")]

@@ -1,0 +1,98 @@
+//! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
+
+use std::convert::Infallible;
+
+use attempt::attempt_state::RunningAttempt;
+use attempt::error::AttemptError;
+use attempt::inputs::job::JobInputs;
+use domain::{AttemptDetails, Event, EventKind, JobSpec, Phase, Resource, StepSpec, TrustLevel};
+use job_protocol::wire::COMPILER_CACHES_VARIABLE;
+use shortcuts::node_payoffs::phase_millis;
+use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage};
+
+use super::driver::{Miss, Shortcut};
+
+/// Each tool with the words by which a job shows that it caches it in its own way. Bazel's sandbox breaks ccache.
+/// Turborepo's keys omit a `.env` file that a step writes.
+const COMPILERS: [(&str, &[&str]); 10] = [
+    ("go", &["gocache", "go-build"]),
+    ("cargo", &["sccache", "rustc_wrapper"]),
+    ("cc", &["ccache", "bazel"]),
+    ("gradle", &["build-cache", "/.gradle"]),
+    ("bazel", &["remote_cache", "remote_executor", "disk_cache"]),
+    ("turborepo", &["--api", "--team", ".env"]),
+    ("cargo-downloads", &["rust-cache", ".cargo/registry"]),
+    ("go-downloads", &["setup-go", "pkg/mod"]),
+    ("maven-downloads", &[".m2"]),
+    ("gradle-downloads", &["setup-gradle", "gradle-build-action", "/.gradle"]),
+];
+
+/// The job's init connects the tools, and the job's services keep their objects under its stamp.
+pub(super) struct Compilers<'a>(&'a mut JobInputs);
+
+impl<'a> Compilers<'a> {
+    pub(super) fn new(running: &'a mut RunningAttempt) -> Option<Self> {
+        let inputs = &mut running.inputs;
+        (inputs.has_toolkit && *inputs.spec.setup_steps != Some(0)).then_some(Self(inputs))
+    }
+}
+
+impl Shortcut for Compilers<'_> {
+    const TERMS: Terms = Terms {
+        name: "compilers",
+        basis: Basis::Content,
+        can_be_turned_off: true,
+        // A fork saves nothing, and no other job has its rights.
+        lowest_trust: TrustLevel::OutsideEvent,
+        gauge: Some(Gauge { usage, replaces_setup: false }),
+    };
+    /// The value of [`COMPILER_CACHES_VARIABLE`].
+    type Found = String;
+    type Error = Infallible;
+    type Work = ();
+
+    async fn find(&mut self, _: &Stamp) -> Result<String, Miss<Infallible>> {
+        Ok(choose(&self.0.spec, &self.0.event))
+    }
+
+    async fn install(&mut self, tools: String) -> Result<Option<String>, Miss<Infallible>> {
+        self.0.env.entry(COMPILER_CACHES_VARIABLE.to_owned()).or_insert(tools);
+        Ok(None)
+    }
+
+    async fn do_without(&mut self, miss: Miss<Infallible>) -> Result<Option<String>, AttemptError> {
+        let is_slower = matches!(miss, Miss::Denied(Denial::Slower(_)));
+        Ok(is_slower.then(|| format!("compilers start without their caches: {miss}")))
+    }
+}
+
+fn usage(details: &AttemptDetails) -> Usage {
+    match *details.build_cache {
+        used if used.hits > 0 => Usage::Hit,
+        // The job has spent its last phase on something else.
+        used if used.stored == 0 => Usage::Miss { cost_millis: 0 },
+        _ => Usage::Miss { cost_millis: phase_millis(details, Phase::Results) },
+    }
+}
+
+fn choose(spec: &JobSpec, event: &Event) -> String {
+    let texts = Vec::from_iter(spec.texts().into_iter().map(|text| text.as_str().to_ascii_lowercase()));
+    let is_mentioned = |word: &&str| texts.iter().any(|text| text.contains(word));
+    let left = COMPILERS.iter().filter(|(_, own)| !own.iter().any(is_mentioned));
+    let names = Vec::from_iter(left.map(|(name, _)| *name));
+    with_directories(names, &spec.steps, event).join(",")
+}
+
+/// Single objects serve what a directory does not. A fork finds no directory of a branch, so pushes store both.
+fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
+    let own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
+    Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
+        ("go", true) if event.is_proposal() && event.warm_up.is_none() => vec!["go-additions", "go-fallback"],
+        ("go", true) => vec!["go-additions"],
+        ("go", false) if event.kind == EventKind::Push => vec!["go", "go-directory", "go-sharing"],
+        ("go", false) if event.may_use(Resource::Secrets) => vec!["go", "go-directory"],
+        ("cargo", false) => vec!["cargo", "cargo-directory"],
+        ("cargo", true) | (_, false) => vec![name],
+        (_, true) => Vec::new(),
+    }))
+}
