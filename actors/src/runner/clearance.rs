@@ -26,11 +26,10 @@ impl Clearance for ClusterClearance {
             let state = self.context.replica.state();
             let job_state =
                 current_job_state(&state, self.context.options.facts.node, self.attempt, self.fence);
-            let is_marked_by_start = state.cause_in_settings(self.attempt.job).is_some();
             drop(state);
 
             let started = Progress::Started { at: clock::now() };
-            if is_marked_by_start {
+            if self.is_marked_by_start() {
                 self.commit_mark(started).await
             } else if job_state == Some(JobState::Running) {
                 Ok(())
@@ -61,10 +60,15 @@ impl ClusterClearance {
 
     /// The leader takes a lock away only while the node has no lease. So an attempt still has its lock if one lease has
     /// lasted from before the commit until now. Otherwise the commit is repeated.
-    async fn commit_mark(&self, what: Progress) -> Result<(), StartRefused> {
+    async fn commit_mark(&self, mut what: Progress) -> Result<(), StartRefused> {
         if !self.are_marks_agreed() {
             // When the cluster agrees on marks, it gives a running job one from the forecast.
-            self.commit(Progress::Started { at: clock::now() }).await?;
+            let started = Progress::Started { at: clock::now() };
+            self.commit(started.clone()).await?;
+            if self.is_marked_by_start() {
+                // The cluster may have agreed just before. The start is then the mark, and another would be refused.
+                what = started;
+            }
         }
 
         while self.are_marks_agreed() && !self.is_marked() {
@@ -73,6 +77,10 @@ impl ClusterClearance {
             self.take_deadline_of_mark(lease_end);
         }
         Ok(())
+    }
+
+    fn is_marked_by_start(&self) -> bool {
+        self.context.replica.state().cause_in_settings(self.attempt.job).is_some()
     }
 
     fn are_marks_agreed(&self) -> bool {

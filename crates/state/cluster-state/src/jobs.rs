@@ -15,6 +15,11 @@ pub struct JobCounts {
 }
 
 impl JobView {
+    /// Returns the job, followed by its enclosing groups from the innermost to the outermost.
+    pub fn job_and_enclosing_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
+        std::iter::successors(Some(id), |id| self.jobs().get(id)?.group.map(|index| JobId { index, ..*id }))
+    }
+
     /// Returns the jobs of a run, in order.
     pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
         let jobs = self.runs().get(&run).map_or(0, |run| run.jobs);
@@ -45,11 +50,6 @@ impl ClusterState {
                 record.cancel_requested || self.preempted.contains(&job),
             )
         })
-    }
-
-    /// Returns the job, followed by its enclosing groups from the innermost to the outermost.
-    pub fn job_and_enclosing_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
-        std::iter::successors(Some(id), |id| self.jobs.get(id)?.group.map(|index| JobId { index, ..*id }))
     }
 
     /// Returns the run, followed by the runs that have caused it by `workflow_run`, as far as they are kept.

@@ -47,8 +47,7 @@ impl JobView {
 
     /// Returns the job's record, followed by those of the groups that enclose it.
     pub(crate) fn job_and_callers(&self, id: JobId) -> impl Iterator<Item = &Job> {
-        let job_at = move |index| self.jobs().get(&JobId { index, ..id });
-        std::iter::successors(job_at(id.index), move |job| job_at(job.group?))
+        self.job_and_enclosing_groups(id).filter_map(|id| self.jobs().get(&id))
     }
 
     fn has_environment(&self, id: JobId) -> bool {
