@@ -44,8 +44,8 @@ readonly PARTS=(
     "network-podman allow-lists on Podman, which cannot enforce them"
     "buildx         the kept layers of a real BuildKit; needs the image troupe/buildkit:local"
     "runner-image   the image of jobs"
-    "setups         fresh and reused set-ups of real package managers"
-    "shortcuts      histories with all shortcuts and with none"
+    "setups         fresh and reused trees of large packages, workspaces and editable installs"
+    "fresh          histories with real package managers, with all shortcuts and with none"
     "releases       the scenarios of the latest release, on its own data and on a new cluster"
     "actions-state  the files and repositories that the built-in checkout and cache leave, beside the published ones"
     "failure-kinds  100 pull requests with pytest, flaky tests, broken bases and real faults"
@@ -137,12 +137,9 @@ run_on_engine() {
     return "$status"
 }
 
-# Each history takes minutes, and prints its seed.
-compare_shortcuts() {
-    local round
-    for ((round = 0; round <= SEEDS / 200; round++)); do
-        scripts/test.sh --ignore-default-filter -E 'package(node) and test(/^docker_shortcuts::long_/)' || return
-    done
+compare_with_fresh_jobs() {
+    scripts/test.sh --no-tests=pass -E 'none()' &&
+        scripts/dev/test-fresh/run.py "${CARGO_TARGET_DIR:-target}/debug/troupe" "0-$((SEEDS * 3 / 10 - 1))"
 }
 
 compare_releases() {
@@ -189,7 +186,7 @@ run_part() {
     hangs) run_hangs ;;
     heavy-builds) run_heavy_builds ;;
     worker) run_on_worker ;;
-    shortcuts) compare_shortcuts ;;
+    fresh) compare_with_fresh_jobs ;;
     releases) compare_releases ;;
     actions-state) compare_with_published_actions ;;
     verdicts) TROUPE_SIM_SEEDS=300 cargo nextest run --workspace --profile long -E 'package(verdict)' ;;

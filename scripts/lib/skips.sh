@@ -14,25 +14,26 @@ list_skips() {
         crates/output/storage/src/caches/tests.rs::modes_owners_times_and_links_come_back \
         crates/events/git/tests/workspace.rs::files_of_another_owner_are_unchanged_for_git
     skip_unless can_make_networks "permission to make network namespaces" \
+        tests/chaos/tests/fresh.rs::jobs_with_shortcuts_end_as_on_a_fresh_machine \
         tests/chaos/tests/network.rs::jobs_are_recorded_and_reach_only_what_their_lists_allow \
         node/tests/docker_rootless.rs::networks_of_a_job_and_its_engine_take_the_mtu_of_the_route \
         crates/jobs/containers/src/docker/firewall/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services
     skip_unless engine_has_fuse "a Docker engine with /dev/fuse" \
         node/tests/docker_doctor.rs::job_runs_with_its_service_and_its_engine_and_leaves_no_files \
         node/tests/docker_rootless/builders.rs::next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine \
-        node/tests/docker_rootless/builders.rs::builder_starts_empty_for_a_tag \
+        node/tests/docker_rootless/builders.rs::builder_starts_empty_for_main_and_for_a_tag \
         node/tests/docker_rootless/builders.rs::real_buildkit_keeps_layers_and_cache_mounts \
         node/tests/docker_reference.rs::jobs_differ_from_plain_docker_only_as_listed \
         node/tests/docker_rootless.rs::networks_of_a_job_and_its_engine_take_the_mtu_of_the_route \
         node/tests/docker_rootless.rs::old_and_new_clients_treat_a_service_as_an_ordinary_container \
         node/tests/docker_rootless/mirrors.rs::rootless_engine_and_its_builders_pull_with_the_login_of_the_node \
         node/tests/docker_rootless.rs::job_and_containers_share_ports_files_and_memory \
-        node/tests/docker_shortcuts.rs::short_history_ends_the_same_without_shortcuts \
-        node/tests/docker_shortcuts.rs::long_history_ends_the_same_without_shortcuts \
+        tests/chaos/tests/fresh.rs::jobs_with_shortcuts_end_as_on_a_fresh_machine \
         node/tests/docker_rootless.rs::folders_share_files_but_no_sockets \
         node/tests/docker_rootless.rs::fork_is_told_how_to_get_an_engine \
         node/tests/docker_rootless.rs::engine_starts_at_first_use_and_sees_neither_the_node_nor_another_job \
         node/tests/docker_rootless.rs::next_job_gets_the_built_layers_but_another_repository_does_not \
+        node/tests/docker_rootless.rs::main_builds_afresh_and_saves_layers_only_when_branches_gain \
         node/tests/docker_rootless.rs::layers_have_the_scopes_of_caches_and_damage_is_a_miss \
         node/tests/docker_rootless.rs::rootless_engine_sees_a_folder_that_the_job_has_named_workspace \
         node/tests/docker_rootless.rs::rootless_engine_sees_the_folders_and_services_of_its_job
@@ -106,8 +107,7 @@ list_skips() {
         tests/chaos/tests/upgrade.rs::worker_that_is_away_delays_the_agreement_and_works_when_it_returns \
         tests/chaos/tests/upgrade.rs::submits_survive_a_rolling_upgrade_with_one_downgrade
     skip_unless can_get_sccache "an sccache with WebDAV, or micromamba to install one" \
-        node/tests/toolkit.rs::sccache_hits_in_a_second_job \
-        node/tests/compiler_caches.rs::cargo_reuses_dependencies_and_survives_a_broken_sccache
+        node/tests/toolkit.rs::sccache_hits_in_a_second_job
     skip_unless can_get_go "Go 1.24, or micromamba to install it" \
         node/tests/compiler_caches.rs::go_reuses_packages_but_runs_its_tests \
         node/tests/compiler_caches.rs::go_gets_its_directory_in_one_request \

@@ -7,10 +7,10 @@ from math import sqrt
 from pathlib import Path
 from statistics import median
 
+from harness.network import LISTED, NEIGHBOUR
 from harness.processes import run as run_program
 from harness.project import job
 from lab import Lab, Setup, expect_equal
-from network import LISTED, NEIGHBOUR
 from repository import Repository, read_contacts, read_record
 from servers import COUNTING_PORT
 

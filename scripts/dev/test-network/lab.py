@@ -8,13 +8,13 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-import network
+from harness import network
 from harness.forge import Forge
+from harness.network import FORGE, LISTED, NAME_SERVER, PROXY_URL
 from harness.node import BUSYBOX, Settings
 from harness.processes import Failure, run, until
 from harness.sandbox import Sandbox
 from images import TOOLS, derive_from_busybox
-from network import FORGE, LISTED, NAME_SERVER, PROXY_URL
 from places import PORTS, SERVICE_IMAGE, Shell, call_lab
 from servers import Servers, listen
 

@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from harness.network import LISTED, UNLISTED
 from harness.processes import run as run_program
 from harness.processes import until
 from harness.project import job
 from lab import DIRECT, Lab, Setup, case, expect_equal, expect_in
-from network import LISTED, UNLISTED
 from of_lists import check_place, expect_allowed, finish, reached
 from places import Shell
 from probes import Probes

@@ -5,11 +5,11 @@ import subprocess
 import tomllib
 from pathlib import Path
 
+from harness.network import LISTED
 from harness.processes import run as run_program
 from harness.processes import until
 from harness.project import job
 from lab import DIRECT, Lab, case, expect_equal, expect_in
-from network import LISTED
 from repository import Repository
 
 DEFAULTS = Path(__file__).resolve().parents[3] / "config/reference.toml"

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from harness.network import LISTED, NEIGHBOUR, PRIVATE, UNLISTED
 from harness.processes import run as run_program
 from harness.processes import until
 from harness.project import job
@@ -17,7 +18,6 @@ from lab import (
     expect_equal,
     expect_in,
 )
-from network import LISTED, NEIGHBOUR, PRIVATE, UNLISTED
 from places import Shell
 from probes import GET, HASTY_SECONDS, PROXIED_GET, Probes
 from repository import (

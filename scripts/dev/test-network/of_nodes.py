@@ -1,5 +1,6 @@
 """Forks, jobs without a list, workers, and nodes that cannot enforce."""
 
+from harness.network import FORGE, LISTED, PRIVATE, UNLISTED
 from harness.processes import until
 from harness.project import job
 from lab import (
@@ -13,7 +14,6 @@ from lab import (
     expect_equal,
     expect_in,
 )
-from network import FORGE, LISTED, PRIVATE, UNLISTED
 from of_lists import finish
 from probes import GET, Probes
 from repository import Repository, job_with_shell, read_contacts

@@ -4,6 +4,7 @@ import json
 from collections import Counter
 
 import packages
+from harness.network import LISTED, PROXY, UNLISTED
 from harness.project import job
 from lab import (
     DIRECT,
@@ -16,7 +17,6 @@ from lab import (
     expect_equal,
     expect_in,
 )
-from network import LISTED, PROXY, UNLISTED
 from probes import ASK, GET
 from repository import Repository, read_contacts, read_record
 from servers import UDP_PORT

@@ -8,9 +8,9 @@ import tarfile
 import zipfile
 from pathlib import Path
 
+from harness.network import LISTED
 from harness.processes import run
 from harness.repository import git
-from network import LISTED
 from servers import MANIFEST_TYPE
 
 COORDINATES = "<groupId>lab</groupId><artifactId>answer</artifactId><version>1</version>"

@@ -7,8 +7,8 @@ and ended while the node was away.
 import socket
 from dataclasses import dataclass
 
+from harness.network import LISTED
 from harness.processes import Failure, wait_seconds
-from network import LISTED
 
 PORTS = {"step": 7001, "service": 7002, "engine": 7003, "action": 7004, "snapshot": 7005}
 SERVICE_IMAGE = "troupe/network-service:local"

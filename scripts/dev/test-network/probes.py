@@ -2,9 +2,7 @@
 
 from functools import partial
 
-from harness.processes import until
-from lab import Lab, expect
-from network import (
+from harness.network import (
     LISTED,
     NAME_SERVER,
     NEIGHBOUR,
@@ -15,6 +13,8 @@ from network import (
     Host,
     count_packets,
 )
+from harness.processes import until
+from lab import Lab, expect
 from places import Shell
 from servers import UDP_PORT
 

@@ -22,8 +22,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
 
 import benchmark
 import images
-import network
 import visit
+from harness import network
 from harness.processes import Failure, run
 from lab import CASES, Case, Lab, Setup
 

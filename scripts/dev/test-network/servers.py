@@ -16,9 +16,8 @@ from threading import Event, Thread
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-import network
-from harness.processes import run
-from network import (
+from harness import network
+from harness.network import (
     FORGE,
     HOSTS,
     LISTED,
@@ -28,6 +27,7 @@ from network import (
     SERVERS,
     find_host,
 )
+from harness.processes import run
 
 MIB = 1 << 20
 TYPE_A = 1

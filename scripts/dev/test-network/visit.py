@@ -5,11 +5,11 @@ import shlex
 import time
 
 import packages
+from harness.network import LISTED
 from harness.processes import Failure
 from harness.project import job
 from harness.repository import git
 from lab import Lab
-from network import LISTED
 from repository import Repository
 
 RESTART_SECONDS = 5

@@ -1,9 +1,13 @@
-"""Prints what a later step can see of each file below the working directory, as lines of JSON."""
+"""Prints what a later step can see of each file below the given folders, as lines of JSON.
+
+Without arguments, it lists the working directory, except the files that FILES names.
+"""
 
 import hashlib
 import json
 import os
 import stat
+import sys
 from pathlib import Path
 
 # A file of the repository. Tools such as make compare the times of other files with those of the checkout.
@@ -38,18 +42,23 @@ def describe(path: Path, first_names: dict[int, str]) -> dict[str, object]:
         fields["content"] = hashlib.sha256(path.read_bytes()).hexdigest()[:16]
         if path.suffix == ".pyc":
             fields["is valid"] = is_valid_bytecode(path)
-        # Modules keep the times that their bytecode names.
-        if "site-packages" not in path.parts:
+        # Modules keep the times that their bytecode names, and files outside the workspace those of the snapshot.
+        if "site-packages" not in path.parts and not path.is_absolute():
             fields["time"] = age(facts.st_mtime)
     return fields
 
 
+def find_paths(folders: list[str]) -> list[Path]:
+    if folders:
+        return [path for folder in folders for path in Path(folder).rglob("*")]
+    checked_out = set(Path("FILES").read_text().split())
+    return [path for path in Path().rglob("*") if path.parts[0] != ".git" and str(path) not in checked_out]
+
+
 def main() -> None:
     first_names: dict[int, str] = {}
-    checked_out = set(Path("FILES").read_text().split())
-    for path in sorted(Path().rglob("*")):
-        if path.parts[0] != ".git" and str(path) not in checked_out:
-            print("entry", json.dumps([str(path), describe(path, first_names)]))
+    for path in sorted(find_paths(sys.argv[1:])):
+        print("entry", json.dumps([str(path), describe(path, first_names)]))
 
 
 main()

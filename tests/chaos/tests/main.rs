@@ -21,6 +21,7 @@ mod engine;
 mod event_stream;
 mod failover;
 mod fillers;
+mod fresh;
 mod golden;
 mod hand_over;
 mod hangs;

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.processes import run
+from .processes import run
 
 RESOLVER_FILE = Path("/etc/resolv.conf")
 IN_OUTSIDE = ["nsenter", "--net=/run/netns/outside"]
