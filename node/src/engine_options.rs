@@ -28,6 +28,7 @@ pub(crate) fn docker_options(config: &Config, data: &Path) -> DockerOptions {
         own_images: config.runner.images.values().chain([&config.runner.default_image]).cloned().collect(),
         engine_capabilities: config.runner.engine_capabilities.clone(),
         private_images: Some(data.join("private-images")),
+        confirmations: Some(data.join("confirmed-images")),
         ledger: Some(data.join("brought")),
         own_folders: Some(containers::OwnFolders { data: data.to_owned(), attempts: data.join("attempts") }),
         budget: disk_budget(config),

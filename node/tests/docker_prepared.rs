@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use crate::docker_engines::CAPABILITIES;
+use crate::docker_images::TestRegistry;
 use crate::setup_support::{Project, docker, line, until};
 use crate::trust_support::Ended;
 
@@ -154,52 +155,44 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn next_engine_gets_the_images_that_were_pulled_but_not_those_that_were_built() {
-    // The node has its own images of these names, so it asks no registry.
-    let [pulled, base, built] =
-        ["pulled", "base", "built"].map(|name| format!("registry.test:5000/{name}:{}", std::process::id()));
-    for image in [&pulled, &base, &built] {
-        docker(&format!("tag troupe/busybox:local {image}"));
-    }
-    // BuildKit uses plain HTTP only for registries that are listed.
-    let context = tempfile::tempdir().unwrap();
-    let engine = format!("troupe/engine:{}", std::process::id());
-    for (name, text) in [
-        ("daemon.json", r#"{ "insecure-registries": ["http://registry.test:5000"] }"#),
-        ("Dockerfile", "FROM troupe/engine:local\nCOPY daemon.json /etc/docker/"),
-    ] {
-        std::fs::write(context.path().join(name), text).unwrap();
-    }
-    docker(&format!("build --tag {engine} {}", context.path().display()));
+async fn next_engine_gets_the_files_of_pulled_images_and_still_asks_the_registry() {
+    let mut registry = TestRegistry::start();
+    let [pulled, base] = ["pulled", "base"].map(|name| format!("test-{}/{name}:1", std::process::id()));
+    registry.publish(&pulled, 1).await;
+    registry.publish(&base, 1).await;
     let workflow = format!(
         "on: push
 jobs:
   test:
     runs-on: linux
-    services: {{ registry: {{ image: troupe/registry:local, ports: ['5000:5000'] }} }}
     steps:
-      - run: echo has $(docker image ls --format '{{{{.Repository}}}}' | sort) end
-      - if: github.run_number == 1
-        run: |
-          tar -C / -c bin | docker import - own
-          docker run --rm --volume /etc/hosts:/hosts own /bin/sh -c 'echo 127.0.0.1 registry.test >>/hosts'
-          sleep 5 # Go keeps that file in memory for so long.
-          for image in {pulled} {base} {built}; do tar -c /etc/hosts | docker import - $image; docker push $image; done
-          docker rmi {pulled} {base}
-          docker pull {pulled}
+      - run: |
+          echo has $(docker image ls --format '{{{{.Repository}}}}') end
+          docker run --rm {pulled} sh -c 'echo version $VERSION'
           echo FROM {base} >Dockerfile; echo COPY . / >>Dockerfile
-          DOCKER_BUILDKIT=1 docker build ."
+          DOCKER_BUILDKIT=1 docker build --tag built ."
     );
     let project = Project::start(&workflow, |config| {
-        // With `container:`, the job would not reach its registry at localhost.
         config.runner.default_image = "troupe/engine:local".to_owned();
-        config.runner.engine_image.clone_from(&engine);
+        config.runner.engine_image = "troupe/engine:local".to_owned();
         config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
+        // Only as a mirror can both the node and the job's engine reach a registry on loopback.
+        config
+            .runner
+            .registries
+            .entry("docker.io".to_owned())
+            .or_default()
+            .mirror
+            .clone_from(&registry.address);
     })
     .await;
     project.team.set("repo add team/demo --docker true").await;
-    assert_eq!(line(&project.push().await, "has"), "end");
-    assert_eq!(line(&project.push().await, "has"), "registry.test:5000/base registry.test:5000/pulled end");
+    assert_eq!(line(project.push().await.says(0, "Pull complete"), "has"), "end");
+
+    registry.publish(&pulled, 2).await;
+    let second = project.push().await;
+    second.says(0, &format!("has the files of docker.io/{base}, {pulled} from the node"));
+    assert_eq!([line(&second, "has"), line(&second, "version")], ["<none> <none> end", "2"]);
+    assert!(!second.logs[0].contains("Pull complete"), "{}", second.logs[0]);
     project.stop().await;
-    docker(&format!("rmi {pulled} {base} {built} {engine}"));
 }

@@ -3,6 +3,7 @@
 mod builders;
 mod mirrors;
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,6 +12,7 @@ use domain::CacheEntry;
 use serde_json::json;
 
 use crate::docker_engines::CAPABILITIES;
+use crate::docker_images::{SIDE, push_branch};
 use crate::docker_trees::can_rename_into_containers;
 use crate::run_support::{Checkout, done};
 use crate::setup_support::{MAIN, Project, docker, line, until};
@@ -160,7 +162,7 @@ async fn context_that_a_step_mounts_writable_is_not_kept() {
     let project = project(&BUILD.replace("docker build --quiet --tag app .", &counting), 1).await;
     project.commit("Dockerfile", &format!("{DOCKERFILE}\n{WRITABLE_CONTEXT}"));
     let first = stamp(&project.push().await);
-    let second = project.push().await;
+    let second = push_branch(&project, SIDE).await;
     assert_eq!(stamp(&second), first);
     assert_eq!(line(&second, "contexts"), "0 1");
     project.stop().await;
@@ -267,21 +269,41 @@ async fn next_job_gets_the_built_layers_but_another_repository_does_not() {
     let project = project(BUILD, 1).await;
     let first = stamp(&project.push().await);
     project.commit("source", "2");
-    let second = project.push().await;
-    assert_eq!(stamp(second.says(0, "has the layers of refs/heads/main")), first);
-    assert_eq!(kept_layers(&project).len(), 1, "the newer layers replace the older");
+    assert_eq!(stamp(push_branch(&project, SIDE).await.says(0, "has the layers of refs/heads/main")), first);
+    project.commit("source", "3");
+    assert_eq!(stamp(push_branch(&project, SIDE).await.says(0, "has the layers of refs/heads/side")), first);
+    assert_eq!(kept_layers(&project).len(), 2, "the newer layers of a ref replace its older ones");
 
     let team = &project.team;
     team.register("team/other", json!({ "clone_url": team.url("team/demo") })).await;
-    let body = team.push_of(MAIN, "ann").to_string();
+    let body = team.push_of(SIDE, "ann").to_string();
     let answer = team.node.hook("team/other", &body, "other", "push", Some(&sign(SECRET, &body))).await;
     let runs = team.node.runs_of(&answer.json::<serde_json::Value>().await.unwrap()["delivery"]).await;
-    assert_ne!(stamp(team.ended(&runs[0]).await.is("protected_ref", "succeeded")), first);
+    assert_ne!(stamp(team.ended(&runs[0]).await.is("branch", "succeeded")), first);
+    project.stop().await;
+}
+
+/// The stamp stands for a release that a step has downloaded.
+#[tokio::test(flavor = "multi_thread")]
+async fn main_builds_afresh_and_saves_layers_only_when_branches_gain() {
+    let project = project(BUILD, 1).await;
+    let team = &project.team;
+    let first = stamp(project.push().await.says(0, "kept the built layers"));
+    let kept = kept_layers(&project);
+
+    project.commit("source", "2");
+    let second = project.push().await;
+    assert_ne!(stamp(second.says(0, "protected refs build afresh")), first);
+    assert_eq!(kept_layers(&project), kept);
+
+    let rerun = team.set(&format!("run rerun {} --fresh", second.run["id"].as_str().unwrap())).await;
+    let fresh = stamp(team.ended(rerun.trim()).await.says(0, "kept the built layers"));
+    assert_eq!(stamp(&push_branch(&project, SIDE).await), fresh);
     project.stop().await;
 }
 
 /// Returns the digests of the large layers of all scopes.
-fn large_layers(project: &Project) -> Vec<[u8; 32]> {
+fn large_layers(project: &Project) -> BTreeSet<[u8; 32]> {
     let state = project.team.node.store().state();
     let large = state.caches.iter().filter(|(_, entry)| entry.version == CacheEntry::LAYER);
     large.map(|(_, entry)| entry.digest).collect()
@@ -305,18 +327,17 @@ async fn large_layers_are_stored_once_and_lent_until_a_job_changes_them() {
 
     let unpacks_large = |ended: &Ended| {
         assert_eq!(line(ended, "size"), "9000000");
-        let (_, sizes) = ended.logs[0].split_once("has the layers of refs/heads/main").unwrap();
+        let (_, sizes) = ended.logs[0].split_once("has the layers of ").unwrap();
         sizes.lines().next().unwrap().contains("MiB to unpack")
     };
     let can_lend = can_rename_into_containers(&team.node.data_dir());
     project.commit("source", "2");
-    assert_eq!(unpacks_large(&project.push().await), !can_lend);
+    assert_eq!(unpacks_large(&push_branch(&project, SIDE).await), !can_lend);
     assert_eq!(large_layers(&project), first);
 
     project.commit("change", "");
-    team.commit_at("refs/heads/side", "");
-    assert_eq!(unpacks_large(team.push("refs/heads/side").await.is("branch", "succeeded")), !can_lend);
-    assert!(unpacks_large(&project.push().await), "the changed layer has not come back");
+    assert_eq!(unpacks_large(&push_branch(&project, SIDE).await), !can_lend);
+    assert!(unpacks_large(&push_branch(&project, SIDE).await), "the changed layer has not come back");
     project.stop().await;
 }
 
@@ -325,21 +346,19 @@ async fn layers_have_the_scopes_of_caches_and_damage_is_a_miss() {
     let project = project(BUILD, 1).await;
     let team = &project.team;
     let of_main = stamp(&project.push().await);
-    team.commit_at("refs/heads/side", "");
-    assert_eq!(stamp(&team.push("refs/heads/side").await), of_main);
+    assert_eq!(stamp(&push_branch(&project, SIDE).await), of_main);
     assert_eq!(kept_layers(&project).len(), 1, "that job has built nothing new");
 
     project.commit("lock", "2");
-    team.commit_at("refs/heads/side", "");
-    let of_side = stamp(&team.push("refs/heads/side").await);
-    let rebuilt = stamp(&project.push().await);
-    assert!(of_side != of_main && rebuilt != of_side, "the default branch takes nothing from another");
+    let of_side = stamp(&push_branch(&project, SIDE).await);
+    let of_other = stamp(&push_branch(&project, "refs/heads/other").await);
+    assert!(of_side != of_main && of_other != of_side, "a branch takes nothing from its sibling");
 
     let blobs = storage::blobs::Blobs::new(team.node.data_dir().join("blobs"));
     for entry in kept_layers(&project) {
         assert!(blobs.path(&entry.digest).exists());
         std::fs::write(blobs.path(&entry.digest), "damaged").unwrap();
     }
-    assert_ne!(stamp(&project.push().await), rebuilt);
+    assert_ne!(stamp(&push_branch(&project, SIDE).await), of_side);
     project.stop().await;
 }

@@ -238,8 +238,8 @@ pub struct Runner {
     /// Default images by `runs-on` label, for jobs that specify no image. The job's first label that is
     /// listed here selects the image.
     pub images: BTreeMap<String, String>,
-    /// Seconds after which the next job pulls an image tag again, 0 to 31536000. Tags in `default_image` and
-    /// `images` are pulled at most once an hour. While a registry is down, jobs use the node's cached image.
+    /// Seconds after which the next job checks an image's tag with its registry again, 0 to 31536000. Jobs of
+    /// Git tags and deployments always check it.
     pub pull_after_seconds: u64,
     /// Mirrors and credentials by registry host (`docker.io` for Docker Hub). Each entry is a table with
     /// `mirror` (`HOST[:PORT][/PATH]`), `user` and `password_file`. Every job can pull any image that these

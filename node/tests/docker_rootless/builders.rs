@@ -2,6 +2,7 @@
 
 use super::{DOCKERFILE, IMAGE, WRITABLE_CONTEXT, kept_layers, stamp};
 use crate::docker_engines::CAPABILITIES;
+use crate::docker_images::{SIDE, push_branch};
 use crate::setup_support::{Project, docker, line};
 
 const WORKFLOW: &str =
@@ -28,27 +29,28 @@ async fn project_with_played_builder() -> Project {
 async fn next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine() {
     let project = project_with_played_builder().await;
     let rootless = stamp(project.push().await.says(0, "kept the built layers"));
-    let kept = kept_layers(&project).remove(0).key;
     project.commit("other", "1");
-    assert_eq!(stamp(&project.push().await), rootless);
-    assert_eq!(kept_layers(&project)[0].key, kept, "that job has built nothing new");
+    assert_eq!(stamp(&push_branch(&project, SIDE).await), rootless);
+    assert_eq!(kept_layers(&project).len(), 1, "that job has built nothing new");
 
     project.team.set("repo add team/demo --docker true").await;
     project.commit("stay", "");
     let rootful = stamp(project.push().await.says(0, "kept the built layers"));
     assert_ne!(rootful, rootless);
     project.commit("source", "2");
-    assert_eq!(stamp(project.push().await.says(0, "kept the built layers")), rootful);
+    assert_eq!(stamp(push_branch(&project, SIDE).await.says(0, "kept the built layers")), rootful);
     project.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn builder_starts_empty_for_a_tag() {
+async fn builder_starts_empty_for_main_and_for_a_tag() {
     for engine in ["--rootless-docker trusted", "--docker true"] {
         let project = project_with_played_builder().await;
         let team = &project.team;
         team.set(&format!("repo add team/demo {engine}")).await;
         let first = stamp(project.push().await.says(0, "kept the built layers"));
+        project.commit("source", "2");
+        assert_ne!(stamp(project.push().await.says(0, "protected refs build afresh")), first);
         team.commit_at("refs/tags/v1", "");
         assert_ne!(stamp(team.push("refs/tags/v1").await.says(0, "tags always run fresh")), first);
         project.stop().await;
@@ -76,8 +78,9 @@ async fn real_buildkit_keeps_layers_and_cache_mounts() {
     add_builder(&project, "troupe/buildkit:local", REAL_BUILD);
     let first = stamp(project.push().await.says(0, "kept the built layers"));
     project.commit("source", "2");
-    let second = project.push().await;
+    let second = push_branch(&project, SIDE).await;
     assert_eq!(stamp(&second), first);
     assert_eq!([line(&second, "sources"), line(&second, "contexts")], ["1 2", "0 1"]);
+    assert_eq!(line(&project.push().await, "sources"), "2", "main has an empty cache mount");
     project.stop().await;
 }

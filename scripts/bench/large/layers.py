@@ -16,6 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
 
 from harness.bench import BenchRepository, settle, started
 
+BRANCH = "refs/heads/topic"
 WORKFLOW = """on: push
 jobs:
   build:
@@ -28,6 +29,14 @@ jobs:
 # Each of four layers has 5,000 files, which compress to about a third.
 LAYER = "RUN mkdir /{0} && for n in $(seq 5000); do xxd -p -c 1 -l 11360 /dev/urandom >/{0}/$n; done\n"
 DOCKERFILE = 'FROM scratch\nCOPY busybox /bin/\nRUN ["/bin/busybox", "--install", "/bin"]\n{}COPY source /\n'
+
+
+class BranchRepository(BenchRepository):
+    """Pushes to an unprotected branch, because `main` takes no layers."""
+
+    def deliver_push(self, commit: str) -> str:
+        self.git("update-ref", BRANCH, commit)
+        return self.deliver("push", {"ref": BRANCH, "after": commit, "sender": {"login": "ann"}})
 
 
 def time_push(repo: BenchRepository) -> float:
@@ -60,7 +69,7 @@ def main() -> None:
         with started(binary.resolve(), args.directory.resolve(), args.image, {"node.slots": 1}) as node:
             medians = []
             for name, build in [("empty", "true"), ("layers", "docker build --quiet .")]:
-                repo = BenchRepository(node, f"acme/{name}", reuses=False)
+                repo = BranchRepository(node, f"acme/{name}", reuses=False)
                 repo.write(".github/workflows/ci.yml", WORKFLOW.replace("BUILD", build))
                 repo.write("Dockerfile", DOCKERFILE.format("".join(LAYER.format(name) for name in "abcd")))
                 shutil.copy(args.busybox, repo.folder / "busybox")

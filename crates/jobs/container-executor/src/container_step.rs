@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{
-    Bytestream, ContainerExtras, ContainerId, ContainerRole, Mount, SidecarEngine, SidecarSpec,
+    Bytestream, ContainerExtras, ContainerId, ContainerRole, ImageBuild, Mount, SidecarEngine, SidecarSpec,
 };
 use domain::{ActionSource, DockerAccess};
 use futures::StreamExt;
@@ -27,6 +27,7 @@ use super::ContainerExecutor;
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
 use super::mounts::{self, GITHUB_HOME, GITHUB_WORKSPACE};
+use super::reuse::action_images;
 use attempt::disk::directories::AttemptDirectory;
 use attempt::inputs::job::image_name;
 use attempt::machine::container_features::{ContainerStep, ContainerStepError, ContainerStepOutput};
@@ -88,8 +89,11 @@ pub(super) async fn run(
         Image::Name(name) => {
             let source = ImageSource { executor, name: image_name(&name), credentials: credentials.as_ref() };
             let container = format!("docker://{}", source.name);
-            let image = executor.pull_image(ctx.attempt, &container, source).await?;
-            (container, image)
+            let ready = executor.pull_image(ctx.attempt, &container, source).await?;
+            if let Some(warning) = &ready.warning {
+                ctx.output.warn(warning).await;
+            }
+            (container, ready.name)
         }
         Image::Dockerfile { source, directory, file } => {
             // After a restart, reuse the image of the running container. The step may have changed the Dockerfile.
@@ -98,7 +102,7 @@ pub(super) async fn run(
                 Ok(image) if already_exists => image,
                 _ => {
                     let image =
-                        build_image(directories, ctx, sidecars, source.as_deref(), &directory, &file).await?;
+                        build_image(machine, ctx, sidecars, source.as_deref(), &directory, &file).await?;
                     let written = tokio::fs::write(&image_file, &image).await;
                     written.map_err(|error| FilesError::file("write", image_file.display(), error))?;
                     image
@@ -247,7 +251,7 @@ pub fn split_arguments(text: &str) -> Vec<String> {
 
 /// Builds an action's image from its Dockerfile. The build output goes to the step's log.
 async fn build_image(
-    directories: &AttemptDirectory,
+    ContainerMachine { executor, directories, .. }: &ContainerMachine,
     ctx: &StepContext,
     sidecars: &dyn SidecarEngine,
     source: Option<&ActionSource>,
@@ -274,10 +278,17 @@ async fn build_image(
     .await;
     let opened = opened.map_err(|error| FilesError::file("open the directory of", whole.display(), error))?;
     let context = format!("/proc/self/fd/{}/.", opened.as_raw_fd());
-    // The node cannot measure a build, so it lends it no idle memory.
-    let limits = ctx.size.limits;
+    let build = ImageBuild {
+        attempt: ctx.attempt,
+        directory: Path::new(&context),
+        dockerfile: &name,
+        // The node cannot measure a build, so it lends it no idle memory.
+        resources: ctx.size.limits,
+        freshness: executor.freshness(ctx.attempt),
+        layers: action_images::layers_for(ctx).await,
+    };
     let built = async {
-        let built = sidecars.build_image(ctx.attempt, Path::new(&context), &name, limits, &say).await;
+        let built = sidecars.build_image(build, &say).await;
         drop(say);
         built
     };

@@ -1,7 +1,7 @@
 //! Records the images that attempts use, and holds a rebuild to the recorded ones.
 
-use containers::Error;
 use containers::sidecar::ImageIdentity;
+use containers::{Error, ReadyImage};
 use domain::{AttemptId, Material, MaterialKind};
 
 use super::ContainerExecutor;
@@ -23,13 +23,14 @@ pub fn repository(image: &str) -> &str {
 }
 
 impl ContainerExecutor {
-    /// Pulls the image for a container and returns its name. A rebuild gets the recorded image or fails.
+    /// Pulls the image for a container. A rebuild gets the recorded image or fails.
     pub(super) async fn pull_image(
         &self,
         attempt: AttemptId,
         container: &str,
         image: ImageSource<'_>,
-    ) -> Result<String, Error> {
+    ) -> Result<ReadyImage, Error> {
+        let freshness = self.freshness(attempt);
         let name = match self.node.runner_images.get() {
             Some(images) => images
                 .resolve(image.name, |_| {})
@@ -41,7 +42,7 @@ impl ContainerExecutor {
         let Some((pinned, engine)) =
             self.node.pinned(attempt, MaterialKind::Image, container).zip(self.engine.sidecars())
         else {
-            return image.pull().await.map(|()| image.name.to_owned());
+            return image.pull(freshness).await;
         };
         let (tag, manifest) = pinned
             .resolved
@@ -52,8 +53,11 @@ impl ContainerExecutor {
         // An image that was built or loaded on each node has only its tag.
         let has_it =
             async || engine.identify_image(tag).await.is_ok_and(|found| is_same_image(&found, &pinned));
-        if has_it().await && (ImageSource { name: tag, ..image }).pull().await.is_ok() && has_it().await {
-            return Ok(tag.to_owned());
+        if has_it().await
+            && (ImageSource { name: tag, ..image }).pull(freshness).await.is_ok()
+            && has_it().await
+        {
+            return Ok(ReadyImage::new(tag));
         }
         if manifest.is_none() {
             let why = format!(
@@ -63,13 +67,13 @@ impl ContainerExecutor {
             return Err(Error::NotAllowed { action: "rebuild with another image", why });
         }
         let name = format!("{}@sha256:{}", repository(tag), pinned.digest);
-        match (ImageSource { name: &name, ..image }).pull().await {
+        match (ImageSource { name: &name, ..image }).pull(freshness).await {
             // With containerd's image store, an image that was never pushed has a manifest too.
             Err(Error::ImageMissing { image, why }) => Err(Error::ImageMissing {
                 image,
                 why: format!("{why} (if no registry has it, load it on this node)"),
             }),
-            pulled => pulled.map(|()| name),
+            pulled => pulled,
         }
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use common::tasks::Task;
 use containers::eviction::{Eviction, EvictionPass, Usage};
-use containers::{ContainerEngine, Error};
-use domain::{RepoId, VolumeSet};
+use containers::{ContainerEngine, Error, Freshness, ReadyImage};
+use domain::{AttemptId, RepoId, VolumeSet};
 use metrics::counter;
 
 use super::ContainerExecutor;
@@ -25,13 +25,29 @@ pub(crate) struct ImageSource<'a> {
     pub(crate) credentials: Option<&'a (String, String)>,
 }
 
+impl ContainerExecutor {
+    /// Decides which images an attempt may use while their registry does not confirm them.
+    pub(crate) fn freshness(&self, attempt: AttemptId) -> Freshness {
+        // Its user may be offline, and has pulled private images with a login that Troupe does not have.
+        if self.node.options.is_for_local_run {
+            return Freshness::Any;
+        }
+
+        let state = self.node.replica.view();
+        let Some((run, job)) = state.runs().get(&attempt.job.run).zip(state.jobs().get(&attempt.job)) else {
+            return Freshness::Confirmed;
+        };
+        let may_ship = job.environment.is_some() || cluster_state::may_ship_with(&run.event, *job.effects);
+        if may_ship { Freshness::Confirmed } else { Freshness::Recent }
+    }
+}
+
 impl ImageSource<'_> {
-    pub(crate) async fn pull(self) -> Result<(), Error> {
-        match (self.credentials, self.executor.engine.sidecars()) {
-            (Some(credentials), Some(sidecars)) => {
-                sidecars.ensure_image_as(self.name, Some(credentials)).await
-            }
-            _ => self.executor.engine.ensure_image(self.name).await,
+    pub(crate) async fn pull(self, freshness: Freshness) -> Result<ReadyImage, Error> {
+        let engine = &self.executor.engine;
+        match engine.sidecars() {
+            Some(sidecars) => sidecars.ensure_image_as(self.name, self.credentials, freshness).await,
+            None => engine.ensure_image(self.name).await.map(|()| ReadyImage::new(self.name)),
         }
     }
 
@@ -47,7 +63,7 @@ impl ImageSource<'_> {
             }
             answer => return answer,
         }
-        self.pull().await?;
+        self.pull(Freshness::Confirmed).await?;
         request().await
     }
 }

@@ -46,8 +46,8 @@ pub(super) async fn prepare<'m>(
 
     let deadline = Instant::now() + running.time_limit();
     let activity = format!("pulling image {requested_name}");
-    // The name that was pulled differs from the requested one for a runner image. It also differs for a rebuild,
-    // which repeats an earlier job with exactly the earlier job's image.
+    // The name that was pulled differs from the requested one for a runner image, and for a tag that somebody has pulled
+    // by hand. It also differs for a rebuild, which repeats an earlier job with exactly the earlier job's image.
     let pulled_name = running.pull(requested, JOB_CONTAINER, deadline, &activity).await?;
     let image = ImageSource { name: &pulled_name, ..requested };
     pins.push(executor.pinned_images.pin(&pulled_name));
@@ -139,6 +139,9 @@ async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
     let mut names = BTreeSet::new();
     for volume in containers.extras.volumes.iter().chain(service_volumes) {
         let Some((_, name)) = &volume.name else { continue };
+        if name.starts_with(&::containers::sidecar::Volume::prefix_within(attempt)) {
+            continue;
+        }
         names.insert(name.clone());
         // A material is something that the attempt has used. Its provenance statements list them.
         let material = Material::named(MaterialKind::Volume, &volume.path);

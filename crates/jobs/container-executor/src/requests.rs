@@ -21,9 +21,9 @@ pub(crate) trait EngineRequests {
     where
         F: Future<Output = Result<T, Error>>;
 
-    /// Pulls the image for one of the attempt's containers. Returns its name, which a rebuild may have replaced.
+    /// Pulls the image for one of the attempt's containers. Returns the name under which the engine has it.
     async fn pull(
-        &self,
+        &mut self,
         image: ImageSource<'_>,
         container: &str,
         deadline: Instant,
@@ -62,14 +62,20 @@ impl EngineRequests for RunningAttempt {
     }
 
     async fn pull(
-        &self,
+        &mut self,
         image: ImageSource<'_>,
         container: &str,
         deadline: Instant,
         activity: &str,
     ) -> Result<String, AttemptError> {
         let pulled = self.retry_engine(|| image.executor.pull_image(self.task.attempt, container, image));
-        self.with_deadline(deadline, activity, pulled).await
+        let ready = self.with_deadline(deadline, activity, pulled).await?;
+
+        if let Some(warning) = ready.warning {
+            let line = self.log.masked(&format!("warning: {warning}"));
+            self.log.write_message(0, &line).await;
+        }
+        Ok(ready.name)
     }
 
     async fn record_image(&self, image: ImageSource<'_>, container: &str) -> Result<(), AttemptError> {

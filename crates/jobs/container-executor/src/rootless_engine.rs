@@ -195,7 +195,9 @@ impl RootlessEngine {
             let _resolved = images.resolve(&name, |line| note(format!("image {name}: {line}"))).await;
         }
         let source = ImageSource { executor: &self.executor, name: &name, credentials: None };
-        self.executor.pull_image(self.spec.attempt, MATERIAL_NAME, source).await
+        let ready = self.executor.pull_image(self.spec.attempt, MATERIAL_NAME, source).await?;
+        ready.warning.into_iter().for_each(note);
+        Ok(ready.name)
     }
 
     /// Returns whether the job would get another attempt if this one were lost, and another node might run its engine.

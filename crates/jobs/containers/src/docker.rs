@@ -8,6 +8,7 @@ mod build;
 mod build_context;
 mod classify_error;
 mod cleanup;
+mod confirmations;
 mod devices;
 mod dockerfile;
 mod engine;
@@ -20,6 +21,7 @@ mod footprint;
 mod golden;
 mod guard_helper;
 mod host_script;
+mod image_origin;
 mod images;
 mod inspect_image;
 mod installation;
@@ -54,6 +56,7 @@ mod snapshots;
 mod start_trial;
 mod start_watch;
 mod subnets;
+mod tags;
 mod triggers;
 mod upper_layer;
 mod volume_sizes;
@@ -77,8 +80,8 @@ use self::guard_helper::GuardHelper;
 pub use self::options::{DockerOptions, OwnFolders};
 pub use self::registries::Registry;
 use super::{
-    ContainerEngine, ContainerId, ContainerSpec, Error, Exit, Footprint, ListedContainer, PreparingEngine,
-    SidecarEngine, StartFault,
+    ContainerEngine, ContainerId, ContainerSpec, Error, Exit, Footprint, Freshness, ListedContainer,
+    PreparingEngine, SidecarEngine, StartFault,
 };
 
 #[derive(Debug)]
@@ -154,7 +157,7 @@ impl ContainerEngine for DockerEngine {
 
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
         let image = image.to_owned();
-        async move { self.engine()?.images.ensure(&image).await }.boxed()
+        async move { self.engine()?.images.ensure(&image, None, Freshness::Recent).await.map(drop) }.boxed()
     }
 
     fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {

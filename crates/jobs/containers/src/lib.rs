@@ -5,6 +5,7 @@ pub mod eviction;
 mod fake;
 mod first_process;
 mod footprint;
+mod images;
 pub mod job_client;
 pub mod kernel;
 mod memory;
@@ -31,6 +32,7 @@ pub use docker::{DockerEngine, DockerOptions, EngineFacts, OwnFolders, Registry,
 pub use fake::FakeEngine;
 pub use first_process::FirstProcess;
 pub use footprint::Footprint;
+pub use images::{BuildLayers, Freshness, ImageBuild, ReadyImage};
 pub use memory::{MemoryEngine, MemoryReading};
 pub use prepared::PreparingEngine;
 pub use reachable::Reachable;
@@ -210,7 +212,7 @@ impl From<container_options::NotAllowed> for Error {
 pub trait ContainerEngine: Send + Sync + 'static {
     /// The path at which a job sees `directory`, which is mounted at `inside`.
     fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf;
-    /// Pulls the image if it is missing.
+    /// Pulls the image if it is missing. An engine with sidecars has [`SidecarEngine::ensure_image_as`] for jobs.
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>>;
     /// Creates and starts a container. If the same attempt and fence already have one, adopts it.
     fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>>;

@@ -71,11 +71,15 @@ pub trait PreparingEngine: Send + Sync {
     /// Lists the tags that a job's own engine has pulled from a registry.
     fn pulled_images<'a>(&'a self, engine: &'a ContainerId) -> BoxFuture<'a, Result<Vec<String>, Error>>;
 
-    /// Copies local images into a job's own engine.
+    /// Pulls a tag as a job's engine could without a login of its own. Returns the image's id, or None if the node has it
+    /// only by other means.
+    fn pull_for_job_engine<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
+
+    /// Copies the local images with these ids into a job's own engine. They have no names there.
     fn load_images<'a>(
         &'a self,
         engine: &'a ContainerId,
         role: &'a ContainerRole,
-        images: &'a [String],
+        ids: &'a [String],
     ) -> BoxFuture<'a, Result<(), Error>>;
 }

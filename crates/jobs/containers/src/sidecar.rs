@@ -16,7 +16,7 @@ use tokio::net::UnixStream;
 use super::eviction::{EvictionPass, Usage};
 use super::job_client::JobClient;
 use super::options::{self, ContainerOptions};
-use super::{ContainerId, Device, Error, Exit, Lease, Mount, Rights};
+use super::{ContainerId, Device, Error, Exit, Freshness, ImageBuild, Lease, Mount, ReadyImage, Rights};
 pub use container_options::{ServicePort, Volume};
 
 /// The role of a container in its attempt.
@@ -32,6 +32,8 @@ pub enum ContainerRole {
     Engine,
     /// A rootless Docker engine for this job alone. It joins the network of the job's container.
     RootlessEngine,
+    /// Asks package managers what they would install now. It runs no step of the job.
+    Resolver,
 }
 
 impl fmt::Display for ContainerRole {
@@ -42,6 +44,7 @@ impl fmt::Display for ContainerRole {
             Self::Step(step) => write!(f, "step:{step}"),
             Self::Engine => f.write_str("engine"),
             Self::RootlessEngine => f.write_str("rootless-engine"),
+            Self::Resolver => f.write_str("resolver"),
         }
     }
 }
@@ -54,6 +57,7 @@ impl FromStr for ContainerRole {
             None if text == "job" => Ok(Self::Job),
             None if text == "engine" => Ok(Self::Engine),
             None if text == "rootless-engine" => Ok(Self::RootlessEngine),
+            None if text == "resolver" => Ok(Self::Resolver),
             Some(("service", name)) => Ok(Self::Service(name.to_owned())),
             Some(("step", step)) => step.parse().map(Self::Step).map_err(drop),
             _ => Err(()),
@@ -144,13 +148,14 @@ pub type Bytestream = BoxStream<'static, Result<Bytes, Error>>;
 
 /// Runs services and container steps, and copies files out of and into all containers of an attempt.
 pub trait SidecarEngine: Send + Sync {
-    /// Makes an image available locally. With credentials, always pulls, because the local copy may have been
-    /// pulled with someone else's.
+    /// Makes an image available locally, and checks a tag with its registry unless the image was built or loaded here.
+    /// With credentials, always pulls, because the local copy may have been pulled with someone else's.
     fn ensure_image_as<'a>(
         &'a self,
         image: &'a str,
         credentials: Option<&'a (String, String)>,
-    ) -> BoxFuture<'a, Result<(), Error>>;
+        freshness: Freshness,
+    ) -> BoxFuture<'a, Result<ReadyImage, Error>>;
     /// Creates and starts a container. With `attach`, the stream has its output from the first byte. If the
     /// container was started before, the stream has only what the engine has kept.
     fn start_sidecar(
@@ -211,27 +216,22 @@ pub trait SidecarEngine: Send + Sync {
     /// Removes images and volumes that this node created, least recently used first, while they exceed the
     /// budget or disk space is low. Keeps items in use and the configured images.
     fn evict<'a>(&'a self, pass: EvictionPass<'a>) -> BoxFuture<'a, Result<Usage, Error>>;
+    /// Removes the volumes of [`Volume::shared_within`]. Call this after the attempt's containers are gone.
+    fn remove_volumes_of(&self, attempt: AttemptId) -> BoxFuture<'_, Result<(), Error>>;
     /// Removes the volumes of every repository for which `used` returns false.
     fn forget_volumes<'a>(
         &'a self,
         used: &'a (dyn Fn(RepoId) -> bool + Sync),
     ) -> BoxFuture<'a, Result<(), Error>>;
-    /// Builds an image from a host directory and returns its name. The name is derived from the directory's
-    /// content, so a node builds the same content only once. The attempt's network rules apply to the build.
-    ///
-    /// `dockerfile` is relative to `directory`, and `lines` receives the build output. Each build step is
-    /// limited to `resources`, where 0 means unlimited. Symlinks below `directory` are not followed, but the
-    /// caller must make sure that no job can replace a component of `directory` itself.
+    /// Builds an image, unless the node has one of the same files and bases that the build may take. Returns its name.
+    /// `lines` receives the build's output.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if the build fails, and [`Error::Machine`] or [`Error::Unreachable`] if the
     /// machine or the engine is at fault.
     fn build_image<'a>(
         &'a self,
-        attempt: AttemptId,
-        directory: &'a Path,
-        dockerfile: &'a str,
-        resources: Resources,
+        build: ImageBuild<'a>,
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>>;
     /// Returns the digests of a local image.
@@ -283,6 +283,7 @@ mod tests {
             ContainerRole::Step(65535),
             ContainerRole::Engine,
             ContainerRole::RootlessEngine,
+            ContainerRole::Resolver,
         ] {
             assert_eq!(part.to_string().parse(), Ok(part));
         }

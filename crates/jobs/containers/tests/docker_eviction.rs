@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use containers::eviction::{Budget, Eviction, EvictionPass, Kind, Reason};
 use containers::sidecar::Volume;
-use containers::{ContainerEngine, ContainerRole, DockerEngine, DockerOptions, Error, SidecarEngine};
+use containers::{
+    ContainerEngine, ContainerRole, DockerEngine, DockerOptions, Error, Freshness, SidecarEngine,
+};
 use domain::{RepoId, Resources};
 
-use crate::container::{Bench, IMAGE, Result, docker, is_podman, said};
+use crate::container::{Bench, IMAGE, Result, build_of, docker, is_podman, said};
 
 /// The size of each image and volume of these tests.
 const SIZE: u64 = 1 << 20;
@@ -151,7 +153,7 @@ async fn low_disk_spares_images_that_are_in_use_or_somebody_elses() -> Result {
     let idle = bench.publish(&registry, "idle")?;
     bench.restart(LOW_DISK)?;
     let login = ("me".to_owned(), "secret".to_owned());
-    bench.executor.ensure_image_as(&there_before, Some(&login)).await?;
+    bench.executor.ensure_image_as(&there_before, Some(&login), Freshness::Recent).await?;
     for image in [&renamed, &tagged, &used, &needed, &idle] {
         bench.executor.ensure_image(image).await?;
     }
@@ -220,7 +222,7 @@ async fn built_image_goes_with_its_stages_but_without_its_base() -> Result {
     let action = bench.action("action", &steps)?;
     let name = bench
         .executor
-        .build_image(bench.attempt, &action, "Dockerfile", Resources::default(), &|_| {})
+        .build_image(build_of(bench.attempt, &action, "Dockerfile", Resources::default()), &|_| {})
         .await?;
     let container = said(&["create", &name, "true"])?;
     let stages = names(bench.evict(&[]).await?);
@@ -246,7 +248,7 @@ async fn steps_of_a_build_go_and_a_base_that_has_lost_its_tag_stays() -> Result 
     fs::write(action.join("Dockerfile"), format!("FROM {tag}\nENV A=1\nENV B=2\n"))?;
     let name = bench
         .executor
-        .build_image(bench.attempt, &action, "Dockerfile", Resources::default(), &|_| {})
+        .build_image(build_of(bench.attempt, &action, "Dockerfile", Resources::default()), &|_| {})
         .await?;
     let history = match is_podman()? {
         true => bench.executor.image_id(&name).await?,

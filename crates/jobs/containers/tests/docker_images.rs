@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use containers::{ContainerEngine, DockerOptions, Error, SidecarEngine};
-use domain::Resources;
+use containers::{BuildLayers, ContainerEngine, DockerOptions, Error, ImageBuild, SidecarEngine};
+use domain::{AttemptId, Resources};
 
-use crate::container::{Bench, IMAGE, Result, is_podman, said};
+use crate::container::{Bench, IMAGE, Result, build_of, is_podman, said};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const MOST: Resources = Resources { cpu_millis: 500, memory_mib: 3072 };
@@ -27,9 +27,21 @@ impl Bench {
     async fn build(&self, from: &Path, dockerfile: &str) -> (std::result::Result<String, Error>, String) {
         let heard = Mutex::new(Vec::new());
         let hear = |text: Vec<u8>| heard.lock().unwrap_or_else(PoisonError::into_inner).extend(text);
-        let built = self.executor.build_image(self.attempt, from, dockerfile, MOST, &hear).await;
+        let built = self.executor.build_image(build_of(self.attempt, from, dockerfile, MOST), &hear).await;
         let heard = heard.into_inner().unwrap_or_else(PoisonError::into_inner);
         (built, String::from_utf8_lossy(&heard).into_owned())
+    }
+
+    /// Builds for the attempt with this number, and returns the image's file `/stamp`.
+    async fn stamp(&self, from: &Path, number: u16, layers: BuildLayers) -> Result<String> {
+        let attempt = AttemptId { number, ..self.attempt };
+        let build = ImageBuild { layers, ..build_of(attempt, from, "Dockerfile", MOST) };
+        let name = self.executor.build_image(build, &|_| {}).await?;
+        said(&["run", "--rm", "--network=none", &name, "cat", "/stamp"])
+    }
+
+    fn scope(&self, name: &str) -> String {
+        format!("{}{name}", self.node)
     }
 }
 
@@ -50,6 +62,57 @@ async fn same_content_is_built_once() -> Result {
     assert_eq!(said(&["image", "inspect", "--format", label, &name])?, bench.node.to_string());
     fs::write(two.join("say"), "bye\n")?;
     assert_ne!(bench.build(&two, "Dockerfile").await.0?, name);
+    Ok(())
+}
+
+const STAMP: &str = "RUN cat /proc/sys/kernel/random/uuid >/stamp";
+
+#[tokio::test]
+async fn run_step_is_reused_only_in_its_scope_and_not_by_a_fresh_build() -> Result {
+    let bench = Bench::new(131, DockerOptions::default())?;
+    let action = bench.action("action", STAMP)?;
+    let shared = |name| BuildLayers::Shared(bench.scope(name));
+    let fresh = || BuildLayers::Fresh(Some(bench.scope("main")));
+
+    let first = bench.stamp(&action, 1, shared("main")).await?;
+    assert_ne!(bench.stamp(&action, 2, shared("fork")).await?, first);
+    let renewed = bench.stamp(&action, 3, fresh()).await?;
+    assert_ne!(renewed, first);
+    assert_eq!(bench.stamp(&action, 3, fresh()).await?, renewed, "an attempt builds an action once");
+    assert_eq!(bench.stamp(&action, 4, shared("main")).await?, renewed);
+    Ok(())
+}
+
+#[tokio::test]
+async fn run_step_of_a_base_image_is_not_reused_in_another_scope() -> Result {
+    let mut bench = Bench::new(132, DockerOptions::default())?;
+    let base = bench.image(&format!("ONBUILD {STAMP}"))?;
+    let action = bench.action("action", "")?;
+    fs::write(action.join("Dockerfile"), format!("FROM {base}\n"))?;
+
+    let first = bench.stamp(&action, 1, BuildLayers::Shared(bench.scope("main"))).await?;
+    assert_ne!(bench.stamp(&action, 2, BuildLayers::Shared(bench.scope("fork"))).await?, first);
+    Ok(())
+}
+
+#[tokio::test]
+async fn image_without_a_run_step_serves_every_build_until_its_base_changes() -> Result {
+    let mut bench = Bench::new(133, DockerOptions::default())?;
+    let base = bench.image("ENV BASE=1")?;
+    bench.images.push(bench.executor.image_id(&base).await?);
+    let action = bench.action("action", "")?;
+    fs::write(action.join("Dockerfile"), format!("FROM {base}\nCOPY say /\n"))?;
+    let first = bench.build(&action, "Dockerfile").await.0?;
+
+    let fresh = ImageBuild {
+        layers: BuildLayers::Fresh(None),
+        ..build_of(bench.attempt, &action, "Dockerfile", MOST)
+    };
+    assert_eq!(bench.executor.build_image(fresh, &|_| {}).await?, first);
+
+    bench.image("ENV BASE=2")?;
+    let second = bench.build(&action, "Dockerfile").await.0?;
+    assert_eq!(said(&["run", "--rm", "--network=none", &second, "sh", "-c", "echo $BASE"])?, "2");
     Ok(())
 }
 
@@ -132,7 +195,7 @@ async fn cancelled_build_ends_in_the_engine() -> Result {
         }
     };
     tokio::select! {
-        built = bench.executor.build_image(bench.attempt, &action, "Dockerfile", MOST, &hear) => {
+        built = bench.executor.build_image(build_of(bench.attempt, &action, "Dockerfile", MOST), &hear) => {
             return Err(format!("{built:?}").into());
         }
         () = begun.notified() => {}

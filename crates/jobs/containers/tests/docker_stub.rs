@@ -10,7 +10,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containers::{ContainerEngine, ContainerExtras, ContainerId, ContainerSpec, DockerOptions, Error, Lease};
+use containers::{
+    ContainerEngine, ContainerExtras, ContainerId, ContainerSpec, DockerOptions, Error, Freshness, Lease,
+    SidecarEngine,
+};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
 use futures::FutureExt;
 use hyper::Method;
@@ -19,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::container::build_of;
 use stub::{Say, Stub};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -248,7 +252,7 @@ async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
     let own = ("me".to_owned(), "secret".to_owned());
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
-    sidecars.ensure_image_as("team/private:1", Some(&own)).await?;
+    sidecars.ensure_image_as("team/private:1", Some(&own), Freshness::Recent).await?;
     let refused = r#"{"errorDetail":{"message":"pull access denied"},"error":"pull access denied"}"#;
     stub.says(Method::POST, "fromImage=team", Say::This(200, refused));
     let had = stub.executor.ensure_image("team/private:1").await;
@@ -268,13 +272,67 @@ async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
     Ok(())
 }
 
+/// Lets the node pull `team/tool:1`, so that it is the node's own image.
+async fn stub_with_own_tag(options: DockerOptions) -> Result<Stub> {
+    let stub = Stub::with(options)?;
+    let found = r#"{"Id":"sha256:a","RepoTags":["team/tool:1"]}"#;
+    stub.says(Method::GET, "/images/json", Say::This(200, "[]"));
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    stub.says(Method::GET, "/images/team/tool:1/json", Say::This(200, found));
+    // The stub has the image already, and only a job with credentials pulls a local one.
+    let login = ("me".to_owned(), "secret".to_owned());
+    stub.executor.ensure_image_as("team/tool:1", Some(&login), Freshness::Recent).await?;
+    stub.executor.ensure_image("team/tool:1").await?;
+    Ok(stub)
+}
+
+#[tokio::test]
+async fn withdrawn_tag_fails_also_in_a_later_outage() -> Result {
+    let stub = stub_with_own_tag(DockerOptions::default()).await?;
+    let down = Say::This(500, r#"{"message":"dial tcp: connection refused"}"#);
+    stub.says(Method::POST, "fromImage=team", down.clone());
+    stub.executor.ensure_image("team/tool:1").await?;
+
+    for said in [Say::This(404, r#"{"message":"manifest unknown"}"#), down] {
+        stub.says(Method::POST, "fromImage=team", said);
+        let had = stub.executor.ensure_image("team/tool:1").await;
+        assert!(matches!(&had, Err(Error::ImageMissing { .. })), "{had:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn release_checks_a_tag_within_the_time_that_the_node_allows_other_jobs() -> Result {
+    let stub = stub_with_own_tag(DockerOptions { pull_after: LONG, ..DockerOptions::default() }).await?;
+    let pulls = stub.count("fromImage=team");
+    for (freshness, more) in [(Freshness::Recent, 0), (Freshness::Confirmed, 1)] {
+        stub.executor.ensure_image_as("team/tool:1", None, freshness).await?;
+        assert_eq!(stub.count("fromImage=team"), pulls + more);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn engine_of_a_job_gets_no_image_that_only_the_node_can_have() -> Result {
+    let registries = [("far.example".to_owned(), containers::Registry::default())].into();
+    let stub = stub_with_own_tag(DockerOptions { registries, ..DockerOptions::default() }).await?;
+    let preparing = stub.executor.preparing().ok_or("the engine prepares images")?;
+    stub.says(Method::GET, "/images/here:1/json", Say::This(200, r#"{"Id":"sha256:b"}"#));
+
+    assert_eq!(preparing.pull_for_job_engine("team/tool:1").await?.as_deref(), Some("sha256:a"));
+    for image in ["here:1", "far.example/tool:1"] {
+        assert_eq!(preparing.pull_for_job_engine(image).await?, None, "{image}");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn failed_build_is_blamed_on_the_dockerfile_the_machine_or_the_engine() -> Result {
     let stub = Stub::new(LONG)?;
     let sidecars = stub.executor.sidecars().ok_or("the engine builds images")?;
     let dir = directory("FROM here:1")?;
     let most = Resources { cpu_millis: 500, memory_mib: 4096 };
-    let build = || sidecars.build_image(spec().attempt, dir.path(), "Dockerfile", most, &|_| {});
+    let build = || sidecars.build_image(build_of(spec().attempt, dir.path(), "Dockerfile", most), &|_| {});
     stub.says(Method::GET, "/images/here:1/json", Say::This(200, r#"{"Id":"sha256:a"}"#));
     stub.creates_network("-build-0");
     for said in [Say::Cut("{\"stream\":\"Step 1/2\"}\n"), Say::This(200, "{\"stream\":\"Step 1/2\"}\n")] {
@@ -307,7 +365,9 @@ async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
     let sidecars = stub.executor.sidecars().ok_or("the engine builds images")?;
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
-    sidecars.ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned()))).await?;
+    sidecars
+        .ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned())), Freshness::Recent)
+        .await?;
     stub.says(Method::POST, "fromImage=team", Say::This(500, r#"{"message":"pull access denied"}"#));
     let adds = r#"{"Id":"sha256:b","Config":{"OnBuild":["ADD http://192.0.2.1/ /x"]}}"#;
     stub.says(Method::GET, "/images/adds:1/json", Say::This(200, adds));
@@ -322,7 +382,7 @@ async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
     ] {
         let dir = directory(dockerfile)?;
         let built = sidecars
-            .build_image(spec().attempt, dir.path(), "Dockerfile", Resources::default(), &|_| {})
+            .build_image(build_of(spec().attempt, dir.path(), "Dockerfile", Resources::default()), &|_| {})
             .await;
         let error = built.err().ok_or(dockerfile)?.to_string();
         assert!(error.contains(words), "{dockerfile}: {error}");
@@ -342,9 +402,10 @@ async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
         ("troupe.invalid/action:1", "/images/troupe.invalid/action:1/json"),
     ] {
         stub.says(Method::GET, end, Say::This(200, r#"{"Id":"sha256:abc123","RepoTags":["x:1"]}"#));
-        for had in
-            [stub.executor.ensure_image(image).await, sidecars.ensure_image_as(image, Some(&own)).await]
-        {
+        for had in [
+            stub.executor.ensure_image(image).await,
+            sidecars.ensure_image_as(image, Some(&own), Freshness::Recent).await.map(drop),
+        ] {
             assert!(matches!(&had, Err(Error::Refused { .. })), "{image}: {had:?}");
         }
     }

@@ -89,6 +89,23 @@ pub fn mark_effects(event: &Event, workflow: &str, jobs: &mut [NewJob], specs: &
     }
 }
 
+/// Returns whether a new run may release, deploy or publish.
+#[must_use]
+pub fn may_ship(event: &Event, run: &NewRun) -> bool {
+    let mut jobs = run.jobs.clone();
+    mark_effects(event, &format!("{} {}", run.name, run.path), &mut jobs, &run.specs);
+    may_ship_with(event, jobs.iter().map(|job| *job.effects).max().unwrap_or_default())
+}
+
+/// Returns whether work for this event and with these effects may release, deploy or publish.
+#[must_use]
+pub fn may_ship_with(event: &Event, effects: Effects) -> bool {
+    // On a protected ref, the means are enough. Elsewhere, they mostly serve tests.
+    let is_protected = event.privilege() == domain::TrustLevel::ProtectedRef;
+    let enough = if is_protected { Effects::Possible } else { Effects::Likely };
+    event.kind.runs_fresh() || event.git_ref.starts_with("refs/tags/") || effects >= enough
+}
+
 /// Returns whether a step's name, the address of its action or its evaluated command says that it deploys or publishes.
 #[must_use]
 pub fn has_deploying_words(step: &StepSpec, command: &str) -> bool {

@@ -96,7 +96,7 @@ pub use copies::*;
 pub use disk_pressure::*;
 pub use docker_access::docker_access;
 pub use domain::StatusResult;
-pub use effects::has_deploying_words;
+pub use effects::{has_deploying_words, may_ship, may_ship_with};
 pub use environments::*;
 pub use holds::HoldReason;
 pub use job_view::*;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use containers::Lease;
 use domain::{Artifact, AttemptId, DockerAccess, Event, Fence, Repo, RepoId, Resources};
+use shortcuts::JobShortcuts;
 use storage::logs::Stream;
 use tokio::sync::mpsc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -33,6 +34,7 @@ pub struct StepContext {
     pub workspace: Workspace,
     pub repo: Option<(RepoId, Repo)>,
     pub event: Arc<Event>,
+    pub shortcuts: JobShortcuts,
     /// Whether the attempt builds a snapshot.
     pub(crate) is_builder: bool,
     /// Whether `github.token` is replaced while the job runs.

@@ -151,7 +151,13 @@ pub(super) async fn follow_machine(
                 running.send_to_init(InitMessage::Kill);
                 state.exit_deadline = Instant::now();
             }
-            () = running.task.cancel.cancelled(), if state.cause.is_none() => {
+            // Hidden work has nothing to clean up, and another job may wait for its room.
+            () = running.task.cancel.cancelled(), if state.cause.is_none() && running.inputs.is_builder => {
+                state.abort_node_work();
+                state.fail(StopCause::Forced);
+                running.send_to_init(InitMessage::Kill);
+            }
+            () = running.task.cancel.cancelled(), if state.cause.is_none() && !running.inputs.is_builder => {
                 state.cause = Some(StopCause::Cancelled);
                 // The init does not interrupt the steps that clean up, as after a restart or the job's time limit.
                 if !running.log.driver().is_some_and(StepDriver::is_stopping) {
@@ -248,7 +254,7 @@ pub(super) async fn follow_machine(
     if let Err(MachineError::Driver(why)) = &exit {
         running.log.write_message(0, &format!("the attempt is lost: {why}")).await;
     }
-    if state.cause == Some(StopCause::Forced) {
+    if state.cause == Some(StopCause::Forced) && !running.inputs.is_builder {
         running
             .log
             .write_message(0, "cancelled by force: the steps that clean up were skipped or killed")
@@ -423,6 +429,7 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
             workspace: inputs.workspace.clone(),
             repo: inputs.repo.clone(),
             event: Arc::clone(&inputs.event),
+            shortcuts: running.shortcuts.clone(),
             is_builder: inputs.is_builder,
             renews_token: inputs.forge_tokens.is_some(),
             job_tokens: inputs.job_tokens(),

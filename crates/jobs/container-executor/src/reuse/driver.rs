@@ -72,3 +72,8 @@ pub(super) async fn keep<S: Shortcut>(shortcut: &mut S, job: &JobShortcuts, work
 pub(super) fn stamp_for_keeping<S: Shortcut>(job: &JobShortcuts) -> Option<&Stamp> {
     job.check_may_keep(&S::TERMS).ok()
 }
+
+/// Returns why [`take`] would not even look for earlier work.
+pub(super) fn denial<S: Shortcut>(job: &JobShortcuts) -> Option<Denial> {
+    job.check_may_take(&S::TERMS).err()
+}

@@ -43,12 +43,16 @@ impl EngineReuse {
     /// caches at all.
     pub(crate) fn max_layer_bytes(&self) -> Option<u64> {
         let layers = self.layers.as_ref()?;
-        Some(driver::stamp_for_keeping::<Layers>(&self.job).map_or(0, |stamp| layers.max_bytes(stamp)))
+        let denial = driver::denial::<Layers>(&self.job);
+        Some(
+            driver::stamp_for_keeping::<Layers>(&self.job).map_or(0, |stamp| layers.max_bytes(stamp, denial)),
+        )
     }
 
     /// `has_own_root` says whether the node can rename trees into the engine's root directory. Returns a line for the log.
     pub(crate) async fn before_start(&self, has_own_root: bool) -> Result<Option<String>, AttemptError> {
         let Some(layers) = self.layers.clone() else { return Ok(None) };
+        layers.allow_large_layers().await;
         Box::pin(driver::take(&mut layers.lending(has_own_root), &self.job)).await
     }
 

@@ -5,10 +5,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::size;
 use domain::{
-    AttemptDetails, AttemptId, Blob, CacheEntry, LayerUse, Material, MaterialKind, Phase, TrustLevel,
+    AttemptDetails, AttemptId, Blob, CacheEntry, LayerUse, Material, MaterialKind, Phase, Timestamp,
+    TrustLevel,
 };
 use futures::future::{join_all, try_join_all};
 use job_context::contexts;
@@ -31,12 +33,14 @@ use attempt::error::AttemptError;
 use attempt::job_files::cache_lookup::record_use;
 use attempt::node::services::NodeServices;
 use shortcuts::node_payoffs::phase_millis;
-use shortcuts::{Basis, Gauge, Stamp, Terms, Usage};
+use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage, is_expired};
 use spares::Recipe;
 use spares::{Again, Spare};
 
 /// The file in the staging directory that has the blob of each large layer that the job starts with, by its number.
 const STARTED_WITH_FILE: &str = "large-layers";
+/// A job that never takes layers saves them for others at most this often.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoLayers {
@@ -103,15 +107,9 @@ impl Shortcut for Layers {
 
     /// Returns the set of the nearest ref.
     async fn find(&mut self, stamp: &Stamp) -> Result<CacheEntry, Miss<NoLayers>> {
-        let state = self.node.replica.view();
-        let entries = self.access.restorable(&state);
-        let is_whole = |set: &CacheEntry| {
-            entries.iter().filter_map(|entry| entry.number_in(set)).count() == set.large_layers()
-        };
-
         let sets = self.sets(stamp.as_str());
         let missing = if sets.is_empty() { NoLayers::OtherStamp } else { NoLayers::Incomplete };
-        sets.into_iter().find(is_whole).ok_or(Miss::Unfit(missing))
+        sets.into_iter().find(|set| self.is_whole(set)).ok_or(Miss::Unfit(missing))
     }
 
     async fn install(&mut self, set: CacheEntry) -> Result<Option<String>, Miss<NoLayers>> {
@@ -132,6 +130,11 @@ impl Shortcut for Layers {
             Err(error) => format!("built layers are not kept: {error}"),
         })
     }
+}
+
+/// Returns whether a job that saves only for others replaces this set. If no job has used it, none would gain by that.
+pub fn is_due(set: &CacheEntry, now: Timestamp) -> bool {
+    set.used_at > set.created_at && is_expired(set.created_at, now, RENEWAL_INTERVAL)
 }
 
 fn usage(details: &AttemptDetails) -> Usage {
@@ -169,10 +172,35 @@ impl Layers {
         Self { is_lending, ..self }
     }
 
-    /// Returns the size limit of a new archive, which is 0 if the job saves none.
-    pub(super) fn max_bytes(&self, _stamp: &Stamp) -> u64 {
-        let limit = self.node.options.cache.bytes.min(self.node.caches_quota());
-        if self.access.check_save().is_ok() { limit } else { 0 }
+    /// Tells the engine that it may archive its large layers one by one. Call before it starts, with or without layers.
+    pub(super) async fn allow_large_layers(&self) {
+        let folder = self.directories.engine.join(OLD_LARGE_LAYERS);
+        if let Err(error) = tokio::fs::create_dir_all(folder).await {
+            tracing::warn!(%error, "cannot create the folder for large layers");
+        }
+    }
+
+    /// Returns the size limit of a new archive, which is 0 if the job saves none. `denial` says why it takes no layers.
+    pub(super) fn max_bytes(&self, stamp: &Stamp, denial: Option<Denial>) -> u64 {
+        let saves_only_for_others = matches!(denial, Some(Denial::ProtectedRef | Denial::MayActOutside));
+        let is_needless = saves_only_for_others && self.has_current_set(stamp);
+        if is_needless || self.access.check_save().is_err() { 0 } else { self.size_limit() }
+    }
+
+    fn size_limit(&self) -> u64 {
+        self.node.options.cache.bytes.min(self.node.caches_quota())
+    }
+
+    fn has_current_set(&self, stamp: &Stamp) -> bool {
+        let now = self.node.replica.view().now();
+        let sets = self.sets(stamp.as_str());
+        sets.iter().any(|set| set.scope == self.access.own_scope() && self.is_whole(set) && !is_due(set, now))
+    }
+
+    fn is_whole(&self, set: &CacheEntry) -> bool {
+        let state = self.node.replica.view();
+        let entries = self.access.restorable(&state);
+        entries.iter().filter_map(|entry| entry.number_in(set)).count() == set.large_layers()
     }
 
     /// Returns the job's sets of layers whose stamps begin with `stamp`, those of the nearest ref first.
@@ -186,8 +214,6 @@ impl Layers {
     /// Puts the layers where the engine finds them. Returns a line for the log.
     async fn provide(&self, set: &CacheEntry) -> io::Result<String> {
         let directories = &self.directories;
-        tokio::fs::create_dir_all(directories.engine.join(OLD_LARGE_LAYERS)).await?;
-
         let state = self.node.replica.view();
         let restorable = self.access.restorable(&state).into_iter();
         let large = Vec::from_iter(restorable.filter_map(|entry| Some((entry.number_in(set)?, entry))));
@@ -270,8 +296,8 @@ impl Layers {
         let rest = self.store(&archives, u64::MAX).await?;
 
         let total = large.iter().map(|blob| blob.size).sum::<u64>() + rest.size;
-        if total > self.max_bytes(stamp) {
-            return Err(SaveError::TooLarge(self.max_bytes(stamp)));
+        if total > self.size_limit() {
+            return Err(SaveError::TooLarge(self.size_limit()));
         }
 
         let key = format!("{}{}-{}", self.prefix, stamp.as_str(), self.attempt.to_string().replace('/', "-"));

@@ -3,6 +3,7 @@
 //! A shortcut is one file that implements [`driver::Shortcut`]. It is named in [`prepare_container`] if it goes into the
 //! job's container, or in [`EngineReuse`] if it goes into the job's Docker engine.
 
+pub(crate) mod action_images;
 mod compilers;
 mod driver;
 mod engine;
@@ -17,7 +18,7 @@ use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use attempt::steps::outcome::Conclusion;
 use containers::ContainerId;
-use domain::{Outcome, Phase};
+use domain::{JobSpec, Outcome, Phase};
 use traced::blocking;
 
 use crate::images::ImageSource;
@@ -93,8 +94,16 @@ impl ContainerReuse {
 
 /// Returns whether [`conclude`] asks the engine for the container's changes. The engine must then have seen its start and
 /// its end.
-pub(crate) fn reads_changes(running: &RunningAttempt) -> bool {
+pub(crate) fn builds_snapshot(running: &RunningAttempt) -> bool {
     running.inputs.is_builder
+}
+
+/// Returns the job whose set-up this attempt repeats for a snapshot. None for any other attempt.
+pub(crate) fn whole_job(running: &RunningAttempt) -> Option<JobSpec> {
+    let state = running.node.replica.view();
+    let own = running.task.attempt.job;
+    let origin = state.purpose(own.run).snapshot_origin().or(builds_snapshot(running).then_some(own))?;
+    state.job_spec(origin).ok().flatten()
 }
 
 /// Stores the snapshot of an attempt that builds one. Call after the container has ended.

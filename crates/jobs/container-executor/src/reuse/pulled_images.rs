@@ -1,4 +1,7 @@
 //! Remembers which images the Docker engines of jobs have pulled, so that the job's next engine gets them from the node.
+//!
+//! The copies have no names. So the job's engine still asks the registry, with the job's own login, and then finds that it
+//! need download nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,14 +17,15 @@ use shortcuts::{Basis, Stamp, Terms};
 use super::driver::{Miss, Shortcut};
 use crate::ContainerExecutor;
 
-/// An engine that was given an image does not show whether it used it. So it must pull the image again after this time.
+/// A build does not show whether it has used a base that its engine was given. So a name is forgotten after this time.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 const MAX_IMAGES_PER_JOB: usize = 16;
 
 /// A repository, the path of a workflow, the key of a job, and the trust level of its runs.
 type WorkflowJob = (RepoId, Arc<str>, Arc<str>, TrustLevel);
 
-/// The node pulls the images itself, as it would for a job without credentials, so no job can plant or leak one.
+/// The node pulls the images itself, and only those that the job's engine gets without a login. So no job can plant or leak
+/// one.
 #[derive(Clone)]
 pub(super) struct PulledImages {
     executor: Arc<ContainerExecutor>,
@@ -32,7 +36,12 @@ pub(super) struct PulledImages {
 }
 
 impl PulledImages {
+    /// Returns None for a job under rules for the network, because those do not hold for the node's pulls.
     pub(super) fn new(executor: &Arc<ContainerExecutor>, running: &RunningAttempt) -> Option<Self> {
+        if running.network.rules.blocks() {
+            return None;
+        }
+
         let state = running.node.replica.view();
         let attempt = running.task.attempt;
         let run = state.runs().get(&attempt.job.run)?;
@@ -49,20 +58,23 @@ impl PulledImages {
 impl Shortcut for PulledImages {
     const TERMS: Terms = Terms {
         name: "pulled images",
-        basis: Basis::Names,
+        basis: Basis::Content,
         can_be_turned_off: false,
         lowest_trust: TrustLevel::Fork,
         gauge: None,
     };
-    type Found = Vec<String>;
+    /// The ids of the images, by their tags.
+    type Found = BTreeMap<String, String>;
     type Error = containers::Error;
     type Work = Vec<String>;
 
-    async fn find(&mut self, _: &Stamp) -> Result<Vec<String>, Miss<Self::Error>> {
-        let mut images = Vec::new();
+    async fn find(&mut self, _: &Stamp) -> Result<Self::Found, Miss<Self::Error>> {
+        let mut images = BTreeMap::new();
+        let Some(preparing) = self.executor.engine.preparing() else { return Ok(images) };
+
         for image in self.executor.engine_images.of(&self.job) {
-            match self.executor.engine.ensure_image(&image).await {
-                Ok(()) => images.push(image),
+            match preparing.pull_for_job_engine(&image).await {
+                Ok(id) => images.extend(id.map(|id| (image, id))),
                 Err(error) => {
                     tracing::debug!(image, %error, "cannot pull an image for a job's engine");
                     self.executor.engine_images.forget(&self.job, &image);
@@ -72,14 +84,15 @@ impl Shortcut for PulledImages {
         Ok(images)
     }
 
-    async fn install(&mut self, images: Vec<String>) -> Result<Option<String>, Miss<Self::Error>> {
+    async fn install(&mut self, images: Self::Found) -> Result<Option<String>, Miss<Self::Error>> {
         let Some((engine, role)) = self.engine.as_ref().filter(|_| !images.is_empty()) else {
             return Ok(None);
         };
         let Some(preparing) = self.executor.engine.preparing() else { return Ok(None) };
 
-        preparing.load_images(engine, role, &images).await.map_err(Miss::Unfit)?;
-        Ok(Some(format!("has {} from the node", images.join(", "))))
+        let (tags, ids): (Vec<_>, Vec<_>) = images.into_iter().unzip();
+        preparing.load_images(engine, role, &ids).await.map_err(Miss::Unfit)?;
+        Ok(Some(format!("has the files of {} from the node", tags.join(", "))))
     }
 
     async fn do_without(&mut self, miss: Miss<Self::Error>) -> Result<Option<String>, AttemptError> {

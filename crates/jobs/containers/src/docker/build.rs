@@ -1,9 +1,9 @@
-//! Builds images from directories, reusing the image if the content is unchanged.
+//! Builds images from directories, reusing the image if its files and bases are unchanged.
 //!
 //! A build has no more rights than a job. It runs with the job's limits, in a firewalled network of its own.
 //! It can use only the images that a job without credentials can use.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use bollard::Docker;
 use bollard::models::BuildInfo;
 use bollard::query_parameters as query;
 use bytes::Bytes;
-use domain::{AttemptId, Resources};
+use domain::Resources;
 use futures::StreamExt;
 use network_guard::BridgeUse;
 use sha2::{Digest, Sha256};
@@ -26,10 +26,14 @@ use super::labels::NODE;
 use super::network_holder::NetworkHolder;
 use super::networks::bridge_for;
 use crate::eviction::Kind;
+use crate::{BuildLayers, Freshness, ImageBuild};
 
 /// The repository name of all built images, which differ by tag. No registry can have this host name, so a
 /// job cannot replace a built image by pulling one.
 const REPOSITORY: &str = "troupe.invalid/action";
+/// The engine has one cache of layers for all builds. It reuses a step only on the same parent, so this label at the start
+/// of each stage keeps the scopes apart.
+const SCOPE_LABEL: &str = "troupe.layers";
 /// The period to which a build's CPU quota applies, in microseconds. This is the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
 /// Maximum characters of a base image's `ONBUILD` instruction to quote in an error.
@@ -37,6 +41,45 @@ const MAX_QUOTED_CHARS: usize = 200;
 
 /// Receives the engine's output.
 type OutputSink<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
+
+/// The base images of a build.
+#[derive(Default)]
+struct Bases {
+    /// By the names in the Dockerfile. The build uses the ids, because another job may pull a different image under the
+    /// same name in the meantime.
+    ids: HashMap<String, String>,
+    /// Whether one of them adds a `RUN` step, which comes before the label of the scope.
+    run_programs: bool,
+}
+
+/// What a build takes from earlier builds, and leaves for later ones.
+#[derive(Default)]
+struct Sharing {
+    /// Goes into the image's name.
+    name: String,
+    /// The scope of the layers. Empty if they serve every build.
+    scope: String,
+    ignores_cache: bool,
+}
+
+impl Sharing {
+    fn decide(build: &ImageBuild<'_>, dockerfile: &Dockerfile, bases: &Bases) -> Self {
+        match &build.layers {
+            _ if !dockerfile.runs_programs() && !bases.run_programs => Self::default(),
+            BuildLayers::Shared(scope) => {
+                Self { name: scope.clone(), scope: scope.clone(), ignores_cache: bases.run_programs }
+            }
+            BuildLayers::Fresh(scope) => {
+                let name = build.attempt.to_string();
+                Self { scope: scope.clone().unwrap_or_else(|| name.clone()), name, ignores_cache: true }
+            }
+        }
+    }
+
+    fn first_lines(&self) -> String {
+        if self.scope.is_empty() { String::new() } else { format!("LABEL {SCOPE_LABEL}={}\n", self.scope) }
+    }
+}
 
 /// Packs a directory and reads its Dockerfile.
 async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerfile), Error> {
@@ -58,26 +101,24 @@ fn refused(why: String) -> Error {
 }
 
 impl Engine {
-    pub(super) async fn build(
-        &self,
-        attempt: AttemptId,
-        from: &Path,
-        dockerfile: &str,
-        resources: Resources,
-        lines: OutputSink<'_>,
-    ) -> Result<String, Error> {
-        let (parcel, read) = prepare(from, dockerfile).await?;
-        let name = self.image_name(dockerfile, &parcel);
+    pub(super) async fn build(&self, build: ImageBuild<'_>, lines: OutputSink<'_>) -> Result<String, Error> {
+        let ImageBuild { attempt, directory, dockerfile, resources, freshness, .. } = build;
+        let (parcel, read) = prepare(directory, dockerfile).await?;
+        let bases = self.bases(&read, freshness, lines).await?;
+        let sharing = Sharing::decide(&build, &read, &bases);
+        let name = self.image_name(dockerfile, &parcel, &bases, &sharing.name);
+        let name_in_scope = self.image_name(dockerfile, &parcel, &bases, &sharing.scope);
+
         let image_lock = self.images.image_lock(&name);
         let _guard = image_lock.lock().await;
         if let Some(id) = self.images.local_id(&name).await? {
             self.ledger.touch(Kind::Image, &id);
             return Ok(name);
         }
+
         let number = self.builds.begin();
-        let bases = self.bases(&read).await?;
-        let text = read.render(&bases);
-        let bases = bases.into_values().collect();
+        let text = read.render(&bases.ids, &sharing.first_lines());
+        let bases = bases.ids.into_values().collect();
         let bridge = bridge_for(self.node, self.guard.as_ref(), attempt, BridgeUse::Build(number.number));
         let loan = self.guard.as_ref().and_then(|guard| guard.lend(attempt, bridge));
         let network = self.network(bridge).await?;
@@ -88,6 +129,7 @@ impl Engine {
         let options = query::BuildImageOptions {
             dockerfile: dockerfile.to_owned(),
             t: Some(name.clone()),
+            nocache: sharing.ignores_cache,
             forcerm: true,
             labels: Some(HashMap::from([(NODE.to_owned(), self.node.to_string())])),
             networkmode: Some(holder.as_ref().map_or(network, NetworkHolder::network_mode)),
@@ -99,33 +141,58 @@ impl Engine {
         self.ledger.add(Kind::Image, &id, [name.clone()]);
         self.ledger.add_bases(&id, &bases);
         self.ledger.touch(Kind::Image, &id);
+        if name_in_scope != name {
+            self.add_name(&id, name_in_scope).await?;
+        }
         Ok(name)
     }
 
-    /// Derives the image's name from its build context. The hash includes the node id, so that nodes sharing
-    /// an engine do not remove each other's images.
-    fn image_name(&self, dockerfile: &str, parcel: &BuildContext) -> String {
-        let all = Sha256::new().chain_update(format!("{}\0{dockerfile}\0", self.node));
+    /// Takes the name away from any other image.
+    async fn add_name(&self, id: &str, name: String) -> Result<(), Error> {
+        let (repo, tag) = name.rsplit_once(':').map(|(repo, tag)| (repo.to_owned(), tag.to_owned())).unzip();
+        let tagged = self.docker.tag_image(id, Some(query::TagImageOptions { repo, tag })).await;
+        tagged.map_err(|e| request_error("name an image", &e))?;
+        self.ledger.add(Kind::Image, id, [name]);
+        Ok(())
+    }
+
+    /// Derives the image's name from its build context and its bases. The hash includes the node id, so that nodes
+    /// sharing an engine do not remove each other's images.
+    fn image_name(&self, dockerfile: &str, parcel: &BuildContext, bases: &Bases, scope: &str) -> String {
+        let bases: BTreeMap<_, _> = bases.ids.iter().collect();
+        let all = Sha256::new().chain_update(format!("{}\0{scope}\0{bases:?}\0{dockerfile}\0", self.node));
         let all =
             all.chain_update(parcel.digest).chain_update(parcel.dockerfile.as_deref().unwrap_or_default());
         format!("{REPOSITORY}:{}", &hex::encode(all.finalize())[..40])
     }
 
-    /// Resolves the Dockerfile's base images to ids, keyed by name. The build uses the ids, because another
-    /// job may pull a different image under the same name in the meantime.
-    async fn bases(&self, dockerfile: &Dockerfile) -> Result<HashMap<String, String>, Error> {
-        let mut ids = HashMap::new();
+    /// Pulls the Dockerfile's base images, with the rights of a job without credentials.
+    async fn bases(
+        &self,
+        dockerfile: &Dockerfile,
+        freshness: Freshness,
+        lines: OutputSink<'_>,
+    ) -> Result<Bases, Error> {
+        // Keeps one base from being evicted while the next is pulled.
+        let _running = self.builds.begin();
+        let mut bases = Bases::default();
         for name in dockerfile.images() {
-            let (id, triggers) = self.images.base(name).await?;
+            let ready = self.images.ensure(name, None, freshness).await?;
+            if let Some(warning) = ready.warning {
+                lines(format!("warning: {warning}\n").into_bytes());
+            }
+
+            let (id, triggers) = self.images.base(&ready.name).await?;
+            bases.run_programs |= triggers.iter().any(|trigger| dockerfile::runs_program(trigger));
             for trigger in triggers {
                 dockerfile::check_trigger(&trigger).map_err(|why| {
                     let shown: String = trigger.chars().take(MAX_QUOTED_CHARS).collect();
                     refused(format!("the base image {name} adds {shown:?} to the Dockerfile: {why}"))
                 })?;
             }
-            ids.insert(name.to_owned(), id);
+            bases.ids.insert(name.to_owned(), id);
         }
-        Ok(ids)
+        Ok(bases)
     }
 
     /// Runs the build in the engine. Dropping the future aborts the build. There is no timeout here, because

@@ -74,10 +74,25 @@ pub(super) fn is_temporary(error_text: &str) -> bool {
     contains_any(&TEMPORARY_ERRORS, error_text)
 }
 
+/// Errors of a registry that cannot be reached.
+const CONNECTION_ERRORS: [&str; 8] = [
+    "dial tcp",
+    "connection refused",
+    "no such host",
+    "pull stalled",
+    "Client.Timeout",
+    "context deadline exceeded",
+    ": EOF",
+    "Bad Gateway",
+];
+
+/// Answers of a registry that works. They may quote an image's name, which can look like any other error.
+const REFUSALS: [&str; 3] = ["manifest unknown", "unauthorized", "access denied"];
+
 /// Whether this pull error means that the registry is unavailable, not that it refused.
 pub(super) fn is_outage(error_text: &str) -> bool {
-    is_temporary(error_text)
-        || contains_any(&["dial tcp", "connection refused", "no such host", "pull stalled"], error_text)
+    (is_temporary(error_text) || contains_any(&CONNECTION_ERRORS, error_text))
+        && !contains_any(&REFUSALS, error_text)
 }
 
 /// The HTTP status of the engine's answer. None when there was no answer.
@@ -252,6 +267,8 @@ mod tests {
             assert!(is_temporary(error_text), "{error_text}");
         }
         assert!(!is_temporary("manifest for x:1 not found") && !is_temporary("connect: connection refused"));
+        assert!(is_outage("request canceled (Client.Timeout exceeded while awaiting headers)"));
+        assert!(!is_outage("manifest for timeout:1 not found: manifest unknown"));
         assert!(matches!(of(stream("context canceled")), Error::Unreachable(_)));
         let cut = Bollard::IOError { err: std::io::ErrorKind::UnexpectedEof.into() };
         assert!(matches!(of(cut), Error::Unreachable(_)));

@@ -45,14 +45,26 @@ impl Dockerfile {
         self.0.iter().filter(|line| line.is_image).map(|line| line.name.as_str()).collect()
     }
 
-    /// Renders the Dockerfile for the engine, replacing image names with `ids`.
-    pub(super) fn render(&self, ids: &HashMap<String, String>) -> String {
+    /// Returns whether a step runs a program, and so can use the network.
+    pub(super) fn runs_programs(&self) -> bool {
+        self.0.iter().any(|line| runs_program(&line.before))
+    }
+
+    /// Renders the Dockerfile for the engine, replacing image names with `ids`. Each stage begins with the lines `first`.
+    pub(super) fn render(&self, ids: &HashMap<String, String>, first: &str) -> String {
         let text = |line: &Instruction| {
             let id = ids.get(&line.name).filter(|_| line.is_image);
-            format!("{}{}{}\n", line.before, id.unwrap_or(&line.name), line.after)
+            let next = if split(&line.before).0.eq_ignore_ascii_case("FROM") { first } else { "" };
+            format!("{}{}{}\n{next}", line.before, id.unwrap_or(&line.name), line.after)
         };
         self.0.iter().map(text).collect()
     }
+}
+
+/// Counts `ONBUILD RUN` too, because a later stage can trigger it.
+pub(super) fn runs_program(instruction: &str) -> bool {
+    let mut words = instruction.split_whitespace().skip_while(|word| word.eq_ignore_ascii_case("ONBUILD"));
+    words.next().is_some_and(|keyword| keyword.eq_ignore_ascii_case("RUN"))
 }
 
 /// Checks an `ONBUILD` instruction inherited from a base image.
@@ -290,7 +302,7 @@ mod tests {
              FROM <team/tool:2> as Two\n\
              FROM scratch\nCOPY --from=0 /a  /a\nCOPY --from=two /a /a\n\
              COPY --chown=1:1 --from=<three:3> [\"a  b\", \"/a\"]\nFROM TWO\n";
-        assert_eq!(read.render(&ids), expected);
+        assert_eq!(read.render(&ids, ""), expected);
         for (bad, reason) in [
             ("FROM $NONE", UNKNOWN_FROM_ERROR),
             ("ARG X\nFROM a:$X", UNKNOWN_FROM_ERROR),
@@ -311,7 +323,15 @@ mod tests {
     fn instruction_is_one_line_for_every_engine() -> Result<(), String> {
         let text = "FROM a\r\nRUN one \\ \r\n\r\n  # no\n  two\\\\\nADD x /x\nRUN three\\";
         let one = "FROM a\nRUN one   two\\ADD x /x\nRUN three\n";
-        assert_eq!(Dockerfile::read(text)?.render(&HashMap::new()), one);
+        assert_eq!(Dockerfile::read(text)?.render(&HashMap::new(), ""), one);
+        Ok(())
+    }
+
+    #[test]
+    fn only_a_run_step_can_use_the_network() -> Result<(), String> {
+        for (text, runs) in [("run a", true), ("ONBUILD RUN a", true), ("COPY RUN /\nCMD run", false)] {
+            assert_eq!(Dockerfile::read(&format!("FROM a\n{text}"))?.runs_programs(), runs, "{text}");
+        }
         Ok(())
     }
 

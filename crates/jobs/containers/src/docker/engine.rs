@@ -46,7 +46,7 @@ pub(super) struct Engine {
     /// The engine's URL.
     pub(super) address: String,
     pub(super) directories: OnceCell<Vec<PathBuf>>,
-    pub(super) relay: RegistryRelay,
+    pub(super) relay: Arc<RegistryRelay>,
     /// Set once the engine's installation has been checked.
     pub(super) suitable: OnceCell<()>,
     /// Whether the engine has failed to lift a container's limit for locked memory.
@@ -78,10 +78,16 @@ impl Engine {
         let DockerOptions { socket, answer, user, reachable, engine_capabilities, .. } = options;
         let address = socket.as_ref().map_or_else(address::find, |path| format!("unix://{}", path.display()));
         let docker = Docker::connect_with_host(&address)?.with_timeout(*answer);
-        let relay = RegistryRelay::new(docker.clone(), options);
+        let relay = Arc::new(RegistryRelay::new(docker.clone(), options));
         let ledger = Arc::new(Ledger::open(options.ledger.clone()));
         let starts = Arc::<StartWatch>::default();
-        let images = Images::new(docker.clone(), options, Arc::clone(&ledger), Arc::clone(&starts));
+        let images = Images::new(
+            docker.clone(),
+            options,
+            Arc::clone(&ledger),
+            Arc::clone(&starts),
+            Arc::clone(&relay),
+        );
         Ok(Self {
             docker,
             node,

@@ -1,5 +1,4 @@
-//! Pulls images, with a timeout for stalled pulls. Jobs that wait for the same image share one pull. Tags are
-//! pulled again periodically, in case they have moved.
+//! Finds local images, and pulls images with a timeout for stalled pulls.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -13,31 +12,54 @@ use bollard::models::ImageInspect;
 use bollard::query_parameters as query;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 
 use super::super::Error;
 use super::classify_error;
+use super::confirmations::Confirmations;
 use super::options::DockerOptions;
 use super::responses::parse_leniently;
 
 use super::ledger::Ledger;
 use super::private_images::PrivateImages;
 use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_url_safe_auth};
+use super::registry_relay::RegistryRelay;
 use super::start_watch::StartWatch;
+use super::tags::OUTAGE_LIMIT;
 use crate::eviction::Kind;
 use crate::start_ledger::RequestKind;
 
-/// Minimum time between two pulls of an image named in the node's configuration. Most jobs use these images
-/// and would have to wait for each pull.
-const CONFIGURED_IMAGE_PULL_INTERVAL: Duration = Duration::from_secs(3600);
 /// How long a job waits for an unresponsive registry if the node already has a copy of the image.
 const STALL_TIMEOUT_WITH_COPY: Duration = Duration::from_secs(30);
-/// After a failed refresh, the local copy is used for this long without asking the registry.
-const PULL_COOLDOWN: Duration = Duration::from_secs(300);
 
 /// Held while an image is pulled, built or removed. Stores the time and reason of the last failed pull, so
 /// that jobs that waited for that pull do not repeat it.
-pub(super) type ImageLock = tokio::sync::Mutex<Option<(Instant, String)>>;
+pub(super) type ImageLock = tokio::sync::Mutex<Option<(Instant, PullFailure)>>;
+
+/// Why a registry has not given an image.
+#[derive(Debug, Clone)]
+pub(super) struct PullFailure {
+    /// The engine's own error text.
+    pub(super) why: String,
+    /// False if the registry has refused, or lacks the image.
+    pub(super) is_outage: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum PullError {
+    Registry(PullFailure),
+    Engine(Error),
+}
+
+impl From<Error> for PullError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::ImageMissing { why, .. } => {
+                Self::Registry(PullFailure { is_outage: classify_error::is_outage(&why), why })
+            }
+            other => Self::Engine(other),
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Images {
@@ -50,14 +72,12 @@ pub(super) struct Images {
     stall: Duration,
     /// Pauses before retrying a pull that failed for a temporary reason.
     pauses: [Duration; 3],
-    pull_after: Duration,
-    registries: Registries,
-    /// For each tag, the time until which the local copy is used without asking the registry.
-    fresh: Mutex<HashMap<String, Instant>>,
-    /// The digest of the credentials with which each image was last pulled.
-    accepted: Mutex<HashMap<String, [u8; 32]>>,
-    private: PrivateImages,
-    ledger: Arc<Ledger>,
+    pub(super) pull_after: Duration,
+    pub(super) registries: Registries,
+    pub(super) relay: Arc<RegistryRelay>,
+    pub(super) confirmations: Arc<Confirmations>,
+    pub(super) private: PrivateImages,
+    pub(super) ledger: Arc<Ledger>,
     /// Images named in the node's configuration; every job may use them.
     own: Vec<String>,
     /// One lock per image that is currently being worked on or waited for.
@@ -91,6 +111,7 @@ impl Images {
         options: &DockerOptions,
         ledger: Arc<Ledger>,
         starts: Arc<StartWatch>,
+        relay: Arc<RegistryRelay>,
     ) -> Self {
         let stall = options.pull_stall;
         let pauses = options.pull_pauses;
@@ -100,8 +121,7 @@ impl Images {
         let private = PrivateImages::open(options.private_images.clone());
         let pull_after = options.pull_after;
         let registries = Registries(options.registries.clone());
-        let fresh = Mutex::default();
-        let accepted = Mutex::default();
+        let confirmations = Confirmations::open(options.confirmations.clone(), pull_after.max(OUTAGE_LIMIT));
         let locks = Mutex::default();
         Self {
             docker,
@@ -112,88 +132,13 @@ impl Images {
             pauses,
             pull_after,
             registries,
-            fresh,
-            accepted,
+            relay,
+            confirmations: Arc::new(confirmations),
             private,
             ledger,
             own,
             locks,
         }
-    }
-
-    /// Makes an image available to a job without credentials. A local copy that was pulled with credentials
-    /// is pulled again anonymously, to check that the image is public.
-    pub(super) async fn ensure(&self, image: &str) -> Result<(), Error> {
-        let since = Instant::now();
-        if self.is_public_and_present(image).await? && !self.is_due_for_refresh(image, since).await? {
-            return Ok(());
-        }
-        let image_lock = self.image_lock(image);
-        let mut last_failure = image_lock.lock().await;
-        // Someone else may have pulled the image, or failed to, during the wait.
-        if self.is_public_and_present(image).await? {
-            if self.is_due_for_refresh(image, since).await? {
-                self.refresh(image).await?;
-            }
-            return Ok(());
-        }
-        if let Some((_, why)) = last_failure.as_ref().filter(|(at, _)| *at >= since) {
-            return Err(Error::ImageMissing { image: image.to_owned(), why: why.clone() });
-        }
-        let mut pulled = self.pull(image, None, false).await;
-        if let Err(Error::ImageMissing { why, .. }) = &mut pulled {
-            if self.local_id(image).await?.is_some() {
-                why.push_str(
-                    "; another job pulled it with credentials: set container.credentials in this job too",
-                );
-            }
-            *last_failure = Some((Instant::now(), why.clone()));
-        }
-        pulled?;
-        let id = self.local_id(image).await?;
-        let missing =
-            || Error::Unreachable(format!("the pull of {image} ended, but the image is missing").into());
-        self.private.remove(&id.ok_or_else(missing)?);
-        self.mark_fresh(image, Duration::ZERO);
-        Ok(())
-    }
-
-    /// Returns whether a tag is due to be pulled again. Only tags that this node pulled qualify, so that a
-    /// registry cannot replace an image that was built or loaded locally.
-    async fn is_due_for_refresh(&self, image: &str, asked: Instant) -> Result<bool, Error> {
-        let until = self.fresh.lock().get(image).copied();
-        let never_changes = image.contains('@') || image.starts_with(crate::runner_images::REPOSITORY);
-        if never_changes || until.is_some_and(|until| asked <= until) {
-            return Ok(false);
-        }
-        let Some(found) = self.find(image).await? else { return Ok(false) };
-        let id = found.id.as_deref().unwrap_or_default();
-        Ok(image_names(&found)
-            .iter()
-            .any(|name| split(name) == split(image) && self.ledger.has_name(id, name)))
-    }
-
-    async fn refresh(&self, image: &str) -> Result<(), Error> {
-        match self.pull(image, None, true).await {
-            Err(error @ (Error::ImageMissing { .. } | Error::Machine { .. })) => {
-                tracing::warn!(%error, "cannot look for a newer image; jobs use this node's copy");
-                self.mark_fresh(image, PULL_COOLDOWN);
-            }
-            pulled => {
-                pulled?;
-                self.local_id(image).await?.inspect(|id| self.private.remove(id));
-                self.mark_fresh(image, Duration::ZERO);
-            }
-        }
-        Ok(())
-    }
-
-    fn mark_fresh(&self, image: &str, least: Duration) {
-        let least = if self.is_configured(image) { CONFIGURED_IMAGE_PULL_INTERVAL } else { least };
-        let mut fresh = self.fresh.lock();
-        let now = Instant::now();
-        fresh.retain(|_, until| *until + PULL_COOLDOWN > now);
-        fresh.insert(image.to_owned(), now + self.pull_after.max(least));
     }
 
     /// Returns the name under which the engine stores an image. An image pulled from a mirror by digest keeps
@@ -228,10 +173,8 @@ impl Images {
         found.map_err(|e| classify_error::start_error("inspect the image", &e))
     }
 
-    /// Pulls a build's base image with the rights of a job without credentials. Returns its id and its
-    /// `ONBUILD` instructions.
+    /// Returns the id of a build's base image, and its `ONBUILD` instructions.
     pub(super) async fn base(&self, image: &str) -> Result<(String, Vec<String>), Error> {
-        self.ensure(image).await?;
         let found = self.inspect(image).await?;
         let id = found.id.clone().unwrap_or_default();
         let triggers = match lacks_metadata(&found) || self.is_podman().await? {
@@ -241,70 +184,37 @@ impl Images {
         Ok((id, triggers))
     }
 
-    async fn is_public_and_present(&self, image: &str) -> Result<bool, Error> {
-        let found = self
-            .resolve_job_image(image)
-            .await?
-            .filter(|id| self.is_configured(image) || !self.private.has(id));
-        Ok(found.inspect(|id| self.ledger.touch(Kind::Image, id)).is_some())
-    }
-
     pub(super) fn own(&self) -> &[String] {
         &self.own
     }
 
-    fn is_configured(&self, image: &str) -> bool {
+    pub(super) fn is_configured(&self, image: &str) -> bool {
         self.own.iter().any(|own| own == image)
     }
 
-    /// Returns the id of the local image that a job names, if present. Rejects image ids and the names of
+    /// Returns the local image that a job names, if present. Rejects image ids and the names of
     /// built images, which would let a job use an image built for another repository.
-    async fn resolve_job_image(&self, image: &str) -> Result<Option<String>, Error> {
+    pub(super) async fn resolve_job_image(&self, image: &str) -> Result<Option<ImageInspect>, Error> {
         if self.is_configured(image) {
-            return self.local_id(image).await;
+            return self.find(image).await;
         }
         let refused = |why: &str| Error::Refused { action: "use an image", why: format!("{image}: {why}") };
         if image.starts_with(crate::runner_images::REPOSITORY) {
             // No registry has it.
-            return self.local_id(image).await?.map(Some).ok_or_else(|| Error::ImageGone(image.to_owned()));
+            return self.find(image).await?.map(Some).ok_or_else(|| Error::ImageGone(image.to_owned()));
         }
         if image.starts_with(BUILT_IMAGE_PREFIX) {
             return Err(refused("a node has built it for an action; only steps with the action can use it"));
         }
         let Some(found) = self.find(image).await? else { return Ok(None) };
-        let id = found.id.unwrap_or_default();
+        let id = found.id.as_deref().unwrap_or_default();
         let digits = |id: &str| id.strip_prefix("sha256:").unwrap_or(id).to_owned();
         let latest = format!("{image}:latest");
-        let is_tag = found.repo_tags.unwrap_or_default().iter().any(|tag| tag == image || *tag == latest);
-        if !is_tag && digits(&id).starts_with(&digits(image)) {
+        let is_tag = found.repo_tags.iter().flatten().any(|tag| tag == image || *tag == latest);
+        if !is_tag && digits(id).starts_with(&digits(image)) {
             return Err(refused("it is the id of an image on one machine; write the image's name"));
         }
-        Ok(Some(id))
-    }
-
-    /// Pulls an image with a job's credentials, even if there is a local copy, which may have been pulled
-    /// with someone else's. During a registry outage, falls back to the copy if the last successful pull used
-    /// the same credentials.
-    pub(super) async fn pull_as(&self, image: &str, credentials: DockerCredentials) -> Result<(), Error> {
-        self.resolve_job_image(image).await?;
-        let image_lock = self.image_lock(image);
-        let _guard = image_lock.lock().await;
-        let digest: [u8; 32] =
-            Sha256::digest(format!("{:?}", (&credentials.username, &credentials.password))).into();
-        let accepted = || self.accepted.lock();
-        let is_known = accepted().get(image) == Some(&digest);
-        let has_copy = is_known && self.local_id(image).await?.is_some();
-        match self.pull(image, Some(credentials), has_copy).await {
-            Err(Error::ImageMissing { why, .. }) if has_copy && classify_error::is_outage(&why) => {
-                tracing::warn!(image, why, "cannot look for a newer image; the job uses this node's copy");
-            }
-            pulled => pulled?,
-        }
-        accepted().insert(image.to_owned(), digest);
-        if let Some(id) = self.local_id(image).await? {
-            self.private.add(id);
-        }
-        Ok(())
+        Ok(Some(found))
     }
 
     /// Implements [`crate::ContainerEngine::images`]. Leaves out images built for actions, because no job can name
@@ -387,12 +297,12 @@ impl Images {
 
     /// Pulls an image, trying the registry's mirror first. A job's own credentials go only to the image's
     /// registry, never to a mirror. With `has_copy`, uses a shorter timeout and does not retry.
-    async fn pull(
+    pub(super) async fn pull(
         &self,
         image: &str,
         job_credentials: Option<DockerCredentials>,
         has_copy: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<(), PullError> {
         let before = self.list_foreign_images().await;
         let stall = if has_copy { self.stall.min(STALL_TIMEOUT_WITH_COPY) } else { self.stall };
         let mut mirror_error = None;
@@ -401,7 +311,7 @@ impl Images {
                 Err(Error::ImageMissing { why, .. }) => mirror_error = Some(why),
                 pulled => {
                     pulled?;
-                    return self.claim(image, before.as_ref()).await;
+                    return Ok(self.claim(image, before.as_ref()).await?);
                 }
             }
             tracing::warn!(
@@ -414,15 +324,16 @@ impl Images {
             None => self.registries.credentials(image).await?,
             explicit => explicit,
         };
-        let mut pulled = match has_copy {
+        let pulled = match has_copy {
             true => self.pull_once(image, credentials, stall).await,
             false => self.pull_with_retries(image, credentials).await,
         };
-        if let (Err(Error::ImageMissing { why, .. }), Some(mirror_error)) = (&mut pulled, mirror_error) {
-            *why += &format!("; its mirror failed, too: {mirror_error}");
+        let mut pulled = pulled.map_err(PullError::from);
+        if let (Err(PullError::Registry(failure)), Some(mirror_error)) = (&mut pulled, mirror_error) {
+            failure.why += &format!("; its mirror failed, too: {mirror_error}");
         }
         pulled?;
-        self.claim(image, before.as_ref()).await
+        Ok(self.claim(image, before.as_ref()).await?)
     }
 
     async fn pull_from_mirror(&self, image: &str, mirrored: &str, stall: Duration) -> Result<(), Error> {

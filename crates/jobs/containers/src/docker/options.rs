@@ -19,7 +19,7 @@ pub struct DockerOptions {
     /// Pauses before retrying a pull that failed because of a rate limit, a timeout or a registry's internal
     /// error.
     pub pull_pauses: [Duration; 3],
-    /// How long a pulled tag stays fresh. The next job after that pulls it again.
+    /// For how long after a registry's answer a tag is not checked again. [`crate::Freshness::Confirmed`] ignores it.
     pub pull_after: Duration,
     /// Mirrors and credentials, keyed by registry host.
     pub registries: BTreeMap<String, Registry>,
@@ -35,6 +35,8 @@ pub struct DockerOptions {
     pub own_images: Vec<String>,
     /// File that lists the images pulled with credentials. `None` keeps the list only in memory.
     pub private_images: Option<PathBuf>,
+    /// File that lists the tags that registries have confirmed. `None` keeps the list only in memory.
+    pub confirmations: Option<PathBuf>,
     /// File that lists the images and volumes this node created. `None` keeps the list only in memory.
     pub ledger: Option<PathBuf>,
     /// The disk budget for this node's images and volumes.
@@ -60,13 +62,14 @@ impl Default for DockerOptions {
             answer: Duration::from_secs(120),
             pull_stall: Duration::from_secs(300),
             pull_pauses: [2, 10, 30].map(Duration::from_secs),
-            pull_after: Duration::from_secs(3600),
+            pull_after: Duration::ZERO,
             registries: BTreeMap::new(),
             user: None,
             reachable: None,
             network_guard: None,
             own_images: Vec::new(),
             private_images: None,
+            confirmations: None,
             ledger: None,
             budget: Budget::default(),
             engine_capabilities: vec!["ALL".to_owned()],

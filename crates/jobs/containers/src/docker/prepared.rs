@@ -111,15 +111,11 @@ impl Engine {
         &self,
         engine: &ContainerId,
         role: &ContainerRole,
-        images: &[String],
+        ids: &[String],
     ) -> Result<(), Error> {
         const ACTION: &str = "copy images into the job's engine";
         let failed = |e| request_error(ACTION, &e);
         let refused = |why| Error::Machine { action: ACTION, why };
-        let mut names = Vec::new();
-        for image in images {
-            names.push(self.images.local_name(image).await?);
-        }
         // The job controls a rootless daemon, so its client must not have the rights of that container.
         let is_rootless = *role == ContainerRole::RootlessEngine;
         let host =
@@ -135,8 +131,8 @@ impl Engine {
         if let StartExecResults::Attached { mut input, output } =
             self.docker.start_exec(&exec, None).await.map_err(failed)?
         {
-            let names = Vec::from_iter(names.iter().map(String::as_str));
-            let mut archive = self.images.long_timeout_client.export_images(&names).boxed();
+            let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+            let mut archive = self.images.long_timeout_client.export_images(&ids).boxed();
             while let Some(part) = archive.next().await {
                 input.write_all(&part.map_err(failed)?).await.map_err(|error| refused(error.into()))?;
             }
@@ -202,12 +198,16 @@ impl PreparingEngine for DockerEngine {
         async move { self.engine()?.pulled_images(engine).await }.boxed()
     }
 
+    fn pull_for_job_engine<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        async move { self.engine()?.images.pull_for_job_engine(image).await }.boxed()
+    }
+
     fn load_images<'a>(
         &'a self,
         engine: &'a ContainerId,
         role: &'a ContainerRole,
-        images: &'a [String],
+        ids: &'a [String],
     ) -> BoxFuture<'a, Result<(), Error>> {
-        async move { self.engine()?.load_images(engine, role, images).await }.boxed()
+        async move { self.engine()?.load_images(engine, role, ids).await }.boxed()
     }
 }

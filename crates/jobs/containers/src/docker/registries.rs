@@ -36,6 +36,13 @@ impl Registries {
         Some(format!("{}/{path}", mirror.trim_end_matches('/')))
     }
 
+    /// Returns whether the node pulls an image in a way that the engine of a job cannot. For Docker Hub, that engine uses
+    /// the node's mirror and login too.
+    pub(super) fn has_own_access(&self, image: &str) -> bool {
+        let host = split(image).0;
+        host != HUB && self.0.contains_key(host)
+    }
+
     pub(super) fn has_hub_login(&self) -> bool {
         self.0.get(HUB).is_some_and(|hub| !hub.user.is_empty())
     }
@@ -98,6 +105,14 @@ pub(super) fn split(image: &str) -> (&str, String) {
     let library = if host == HUB && !path.contains('/') { "library/" } else { "" };
     let tag = if path.contains([':', '@']) { "" } else { ":latest" };
     (host, format!("{library}{path}{tag}"))
+}
+
+/// Splits an image name into `HOST/REPOSITORY`, and its digest or else its tag.
+pub(super) fn split_reference(image: &str) -> (String, String) {
+    let (host, path) = split(image);
+    let (tagged, digest) = path.split_once('@').map_or((&*path, None), |(name, digest)| (name, Some(digest)));
+    let (repository, tag) = tagged.split_once(':').unwrap_or((tagged, ""));
+    (format!("{host}/{repository}"), digest.unwrap_or(tag).to_owned())
 }
 
 #[cfg(test)]

@@ -26,10 +26,14 @@ use self::pull::{Pull, Source, bearer_parameter, server_of};
 use super::classify_error::request_error;
 use super::job_response::{Response, respond, stream};
 use super::options::DockerOptions;
-use super::registries::Registries;
+use super::registries::{Registries, split_reference};
 
 const PASSED_HEADERS: [&str; 5] =
     ["accept-ranges", "content-length", "content-range", "content-type", "docker-content-digest"];
+/// A registry converts a manifest whose type is not listed, which changes its digest.
+const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";
+const DIGEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TOKEN_BYTES: usize = 64 * 1024;
 /// Jobs choose the repositories, so all tokens are forgotten at this number.
 const MAX_TOKENS: usize = 256;
@@ -94,6 +98,32 @@ impl RegistryRelay {
         }
         let error = json!({ "code": "NAME_UNKNOWN", "message": "the job's node cannot pull this" });
         respond(StatusCode::NOT_FOUND, json!({ "errors": [error] }).to_string())
+    }
+
+    /// Asks the image's mirror, and then its registry, for its digest. Returns None if neither gives one. The engine's own
+    /// request for this would count against Docker Hub's limit, and Podman lacks it.
+    pub(super) async fn digest(&self, image: &str) -> Option<String> {
+        for name in self.registries.mirrored(image).into_iter().chain([image.to_owned()]) {
+            if let Some(digest) = self.digest_at(&name).await {
+                return Some(digest);
+            }
+        }
+        None
+    }
+
+    async fn digest_at(&self, image: &str) -> Option<String> {
+        let (repository, reference) = split_reference(image);
+        let source = Source::from_image(&repository)?;
+        let object = format!("manifests/{reference}");
+        let request = http::Request::head("/").header(ACCEPT, MANIFEST_TYPES).body(()).ok()?.into_parts().0;
+        // Loading the certificates must not count as the registry's time.
+        self.client(&source.host).await.ok()?;
+
+        let answer =
+            tokio::time::timeout(DIGEST_TIMEOUT, self.fetch(&source, &object, &request)).await.ok()?;
+        let answer =
+            answer.inspect_err(|error| tracing::debug!(image, %error, "cannot get a digest")).ok()?;
+        Some(answer.headers().get("docker-content-digest")?.to_str().ok()?.to_owned())
     }
 
     async fn fetch(

@@ -12,10 +12,10 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use super::DockerEngine;
 use super::classify_error::{build_error, request_error};
 use super::engine::Engine;
-use crate::Error;
 use crate::eviction::Kind;
 use crate::runner_images::{Build, ImageBuilder, REPOSITORY};
 use crate::sidecar::Bytestream;
+use crate::{Error, Freshness, ReadyImage};
 
 /// The engine answers only when it has read or packed gigabytes.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -107,8 +107,12 @@ impl ImageBuilder for DockerEngine {
     fn pull_base<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>> {
         async move {
             let images = &self.engine()?.images;
-            images.ensure(image).await?;
-            Ok(images.inspect(image).await?.id.unwrap_or_default())
+            // A cluster without the internet builds on a base that was pulled by hand.
+            let ReadyImage { name, warning } = images.ensure(image, None, Freshness::Any).await?;
+            if let Some(warning) = warning {
+                tracing::warn!(warning, "cannot look for a newer base of the runner image");
+            }
+            Ok(images.inspect(&name).await?.id.unwrap_or_default())
         }
         .boxed()
     }

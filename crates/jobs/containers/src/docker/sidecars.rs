@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::path::Path;
 
 use bollard::auth::DockerCredentials;
 use bollard::container::LogOutput;
@@ -10,7 +9,7 @@ use bollard::errors::Error as Bollard;
 use bollard::models::{ContainerStateStatusEnum, HealthStatusEnum, VolumeCreateRequest};
 use bollard::query_parameters as query;
 use bytes::Bytes;
-use domain::{AttemptId, RepoId, Resources};
+use domain::{AttemptId, RepoId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -22,7 +21,9 @@ use super::super::eviction::{EvictionPass, Kind, Usage};
 use super::super::sidecar::{
     Bytestream, ContainerNames, ContainerSettings, ServiceHealth, SidecarEngine, SidecarSpec,
 };
-use super::super::{ContainerExtras, ContainerId, ContainerRole, Error, Exit};
+use super::super::{
+    ContainerExtras, ContainerId, ContainerRole, Error, Exit, Freshness, ImageBuild, ReadyImage,
+};
 use super::classify_error::{error_text, excerpt, ignore_missing, request_error, start_error, status};
 use super::engine::Engine;
 use super::images::lacks_metadata;
@@ -217,6 +218,19 @@ impl Engine {
         Ok(ContainerSettings { env, user: config.user.unwrap_or_default() })
     }
 
+    async fn remove_shared_volumes(&self, attempt: AttemptId) -> Result<(), Error> {
+        // The ledger outlasts a restart, and spares most attempts a request.
+        let prefix = crate::sidecar::Volume::prefix_within(attempt);
+        for item in self.ledger.items() {
+            if item.kind == Kind::Volume && item.id.contains(&prefix) {
+                let removed = self.docker.remove_volume(&item.id, None::<query::RemoveVolumeOptions>).await;
+                ignore_missing(removed, "remove a volume")?;
+                self.ledger.forget(&item);
+            }
+        }
+        Ok(())
+    }
+
     async fn remove_volumes(&self, used: &(dyn Fn(RepoId) -> bool + Sync)) -> Result<(), Error> {
         let options = query::ListVolumesOptions { filters: Some(self.node_label_filter()) };
         let listed = self.docker.list_volumes(Some(options)).await;
@@ -255,19 +269,14 @@ impl SidecarEngine for DockerEngine {
         &'a self,
         image: &'a str,
         credentials: Option<&'a (String, String)>,
-    ) -> BoxFuture<'a, Result<(), Error>> {
+        freshness: Freshness,
+    ) -> BoxFuture<'a, Result<ReadyImage, Error>> {
         let credentials = credentials.map(|(username, password)| DockerCredentials {
             username: Some(username.clone()),
             password: Some(password.clone()),
             ..Default::default()
         });
-        async move {
-            match credentials {
-                None => self.engine()?.images.ensure(image).await,
-                Some(credentials) => self.engine()?.images.pull_as(image, credentials).await,
-            }
-        }
-        .boxed()
+        async move { self.engine()?.images.ensure(image, credentials, freshness).await }.boxed()
     }
 
     fn start_sidecar(
@@ -357,6 +366,10 @@ impl SidecarEngine for DockerEngine {
         async move { self.engine()?.container_settings(&id.0).await }.boxed()
     }
 
+    fn remove_volumes_of(&self, attempt: AttemptId) -> BoxFuture<'_, Result<(), Error>> {
+        async move { self.engine()?.remove_shared_volumes(attempt).await }.boxed()
+    }
+
     fn forget_volumes<'a>(
         &'a self,
         used: &'a (dyn Fn(RepoId) -> bool + Sync),
@@ -370,13 +383,10 @@ impl SidecarEngine for DockerEngine {
 
     fn build_image<'a>(
         &'a self,
-        attempt: AttemptId,
-        directory: &'a Path,
-        dockerfile: &'a str,
-        resources: Resources,
+        build: ImageBuild<'a>,
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>> {
-        async move { self.engine()?.build(attempt, directory, dockerfile, resources, lines).await }.boxed()
+        async move { self.engine()?.build(build, lines).await }.boxed()
     }
 
     fn identify_image<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<ImageIdentity, Error>> {

@@ -2,10 +2,13 @@
 //! builds.
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use containers::{ContainerExtras, ContainerSpec, DockerEngine, DockerOptions, Lease};
+use containers::{
+    BuildLayers, ContainerExtras, ContainerSpec, DockerEngine, DockerOptions, Freshness, ImageBuild, Lease,
+};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
 use job_protocol::wire::{Order, Plan, Run, Work};
 use tokio::sync::watch;
@@ -116,6 +119,17 @@ impl Bench {
         fs::write(control.join(Order::file_name(1)), order.encode())?;
         Ok(())
     }
+}
+
+/// A build that shares its layers with the other builds of this process.
+pub fn build_of<'a>(
+    attempt: AttemptId,
+    directory: &'a Path,
+    dockerfile: &'a str,
+    resources: Resources,
+) -> ImageBuild<'a> {
+    let layers = BuildLayers::Shared(std::process::id().to_string());
+    ImageBuild { attempt, directory, dockerfile, resources, freshness: Freshness::Recent, layers }
 }
 
 /// A lease for one hour.

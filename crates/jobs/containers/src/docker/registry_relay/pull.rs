@@ -46,7 +46,7 @@ impl Pull {
 }
 
 impl Source {
-    fn from_image(image: &str) -> Option<Self> {
+    pub(super) fn from_image(image: &str) -> Option<Self> {
         let (host, path) = split(image);
         // A colon would add actions to the scope of a token.
         let repository = path.strip_suffix(":latest").filter(|name| !name.contains(':'))?;
