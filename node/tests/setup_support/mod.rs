@@ -87,6 +87,11 @@ impl Project {
         self.team.git.commit(path, &format!("{line}\n")).unwrap();
     }
 
+    pub fn commit_program(&self, path: &str, line: &str) {
+        write_program(&self.team.git.repo().join(path), "");
+        self.commit(path, &format!("#!/bin/sh\n{line}"));
+    }
+
     pub fn set_workflow(&self, workflow: &str) {
         self.commit(FILE, workflow);
     }

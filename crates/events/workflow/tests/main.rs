@@ -10,6 +10,7 @@ mod empty_properties;
 mod expansion;
 mod expression_corpus;
 mod expressions;
+mod installs;
 mod plan;
 mod prerequisites;
 mod published;

@@ -83,6 +83,36 @@ fn set_up_ends_with_the_last_install_before_any_other_work() {
 }
 
 #[test]
+fn set_up_ends_before_what_floats_and_says_what_would_fix_it() {
+    let after = |step: &str| format!("{{run: npm ci}}, {step}, {{run: make}}");
+    assert_described(&[
+        (
+            "",
+            &after("{run: npm i tool}"),
+            "after step 2; step 3 runs `npm i`, which nothing fixes. To reuse it, list",
+        ),
+        (
+            "",
+            "{run: 'npm ci; cargo install tool'}, {run: make}",
+            "within step 2, which then runs `cargo install`",
+        ),
+        ("", "{run: rustup update}, {run: make}", "step 2 runs `rustup update`, which nothing fixes"),
+        ("", &after("{uses: actions/setup-node@v4, with: {node-version: 20}}"), "after step 3; step 4"),
+        (
+            "",
+            &after("{uses: actions/setup-node@v4, with: {node-version: lts/*}}"),
+            "`node-version` to a number",
+        ),
+        ("", &after("{uses: actions/setup-go@v5, with: {check-latest: true}}"), "leave out `check-latest`"),
+        ("", &after("{uses: astral-sh/setup-uv@v6}"), "step 3 runs `astral-sh/setup-uv`"),
+        ("", &after("{uses: astral-sh/setup-uv@v6, with: {version: 0.8.22}}"), "after step 3; step 4"),
+        ("", &after("{uses: dtolnay/rust-toolchain@stable}"), "set `toolchain` to an exact version"),
+        ("", &after("{uses: dtolnay/rust-toolchain@1.80.0}"), "after step 3; step 4"),
+        ("x-troupe: {setup: own},", &after("{id: own, run: npm i tool}"), "after step 3, as"),
+    ]);
+}
+
+#[test]
 fn token_may_be_in_a_variable_that_the_set_up_does_not_name() {
     let token = "env: {GITHUB_TOKEN: '${{ secrets.GITHUB_TOKEN }}'},";
     let install = "{run: npm ci}, {run: make}";

@@ -21,7 +21,7 @@ use attempt::machine::container_features::ContainerFeatures;
 use attempt::machine::{InitMessage, JobLayout, Machine, MachineState, ShellChannel};
 
 /// The loopback port at which a job reaches the node's services. It is above Linux's ephemeral port range.
-const SERVICES_PORT: u16 = 61_087;
+pub(crate) const SERVICES_PORT: u16 = 61_087;
 
 impl Machine for ContainerMachine {
     fn layout(&self, github_folder: Option<&str>) -> JobLayout {

@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
 
 mod churn;
+mod evidence;
+mod left_files;
 mod node_payoffs;
 mod payoff;
+mod resolutions;
 mod rule;
-mod run_variables;
 mod stamp;
 mod tracked;

@@ -11,7 +11,7 @@ struct Options {
     with_value: &'static str,
 }
 
-const OPTIONS: [Options; 16] = [
+const OPTIONS: [Options; 19] = [
     Options {
         programs: "apt apt-get",
         flags: "-y -q -f -m -u --yes --assume-yes --quiet --no-install-recommends --no-install-suggests --fix-missing",
@@ -22,19 +22,19 @@ const OPTIONS: [Options; 16] = [
     Options { programs: "zypper", flags: "-n -q --non-interactive --quiet", with_value: "" },
     Options {
         programs: "npm",
-        flags: "-g --global --silent --quiet",
-        with_value: "-C -w --prefix --workspace",
+        flags: "-g --global --silent --quiet --ignore-scripts --no-audit --no-fund",
+        with_value: "-C -w --prefix --workspace --omit --include --registry --cache --loglevel",
     },
     Options { programs: "npx", flags: "-y --yes --no-install", with_value: "" },
     Options {
         programs: "pnpm",
-        flags: "-g -r -w --global --recursive --silent",
-        with_value: "-C -F --dir --filter",
+        flags: "-g -r -w --global --recursive --silent --frozen-lockfile --prefer-offline --ignore-scripts",
+        with_value: "-C -F --dir --filter --store-dir --registry --reporter",
     },
     Options {
         programs: "yarn bun",
         flags: "--silent --frozen-lockfile --immutable",
-        with_value: "--cwd --network-timeout",
+        with_value: "--cwd --network-timeout --cache-folder --registry",
     },
     Options {
         programs: "pip pip3",
@@ -43,7 +43,7 @@ const OPTIONS: [Options; 16] = [
     },
     Options {
         programs: "uv",
-        flags: "-q -v --quiet --frozen --locked --no-sync",
+        flags: "-q -v --quiet --frozen --locked --no-sync --no-deps --system",
         with_value: "--directory --project",
     },
     Options {
@@ -51,8 +51,19 @@ const OPTIONS: [Options; 16] = [
         flags: "-n -q -v --quiet --no-interaction --no-ansi",
         with_value: "",
     },
-    Options { programs: "cargo rustup", flags: "-q -v --quiet --verbose --locked", with_value: "" },
-    Options { programs: "git go", flags: "", with_value: "-C" },
+    Options {
+        programs: "cargo",
+        flags: "-q -v -f --quiet --verbose --locked --force --no-default-features",
+        with_value: "--version --features --root --bin",
+    },
+    Options {
+        programs: "rustup",
+        flags: "-q -v --quiet --verbose --no-self-update --force-non-host",
+        with_value: "-c -t --component --target --profile",
+    },
+    Options { programs: "corepack", flags: "-g --global --activate", with_value: "" },
+    Options { programs: "gem", flags: "-N --no-document --ignore-dependencies", with_value: "-v --version" },
+    Options { programs: "git go", flags: "-v", with_value: "-C" },
     Options { programs: "sudo", flags: "-E -H -n --preserve-env", with_value: "" },
     Options {
         programs: "curl",

@@ -2,6 +2,8 @@
 
 use super::arguments::{is_assignment, is_listed, is_python, operands, python_module, without_launchers};
 use super::downloads::{fetches_files, fetches_installer};
+use super::installs::{Fixedness, RUNS_INSTALLER, classify};
+use super::processes::name_command;
 use super::syntax::Command;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,8 +178,17 @@ pub(super) fn effect(command: &Command, before: Option<&Command>, after: Option<
         _ if is_in(PREPARES) => Effect::Prepares,
         _ => return None,
     };
-    // A snapshot would keep a failed install for a day.
+    // A snapshot would keep a failed install.
     (effect != Effect::Installs || !command.may_fail).then_some(effect)
+}
+
+/// Returns the name of an install or download, and what decides its result. `after` is the next command.
+pub(super) fn fixedness(command: &Command, after: Option<&Command>) -> Option<(String, Fixedness)> {
+    let (program, arguments) = program_and_arguments(&command.words)?;
+    if after.is_some_and(|after| pipes_installer(command, after)) {
+        return Some((format!("{program} | sh"), Fixedness::Floating(RUNS_INSTALLER)));
+    }
+    Some((name_command(program, arguments), classify(program, arguments)?))
 }
 
 /// Returns whether an install builds the project itself, and so reads all of its sources.

@@ -1,11 +1,14 @@
 //! Tells a download from a health check or the call of a hook. They use the same options, so the address must decide.
 
 use super::arguments::{is_listed, operands, values_of};
+use super::versions::{contains_version, is_digest};
 
 /// The endings of archives, packages, scripts, signing keys and checksums.
 const FILE_ENDINGS: &str = "7z AppImage apk asc bz2 deb gem gpg gz jar key list phar pub rpm sh sha256 tar tbz tgz txz whl xz zip zst";
 /// The names of installers, without an ending.
 const INSTALLERS: &str = "install installer install-poetry dotnet-install get-pip rustup-init";
+/// Words in an address whose content is replaced, even if it has a version.
+const MOVING_NAMES: &str = "latest nightly snapshot main master head heads current stable edge dev canary";
 
 /// Returns whether curl or wget only fetches files from another machine, and keeps them.
 pub(super) fn fetches_files(program: &str, arguments: &[String], is_captured: bool) -> bool {
@@ -21,6 +24,11 @@ pub(super) fn fetches_files(program: &str, arguments: &[String], is_captured: bo
 /// Returns whether curl or wget only fetches a script that installs something.
 pub(super) fn fetches_installer(program: &str, arguments: &[String]) -> bool {
     matches!(program, "curl" | "wget") && fetches_only(program, arguments, is_installer)
+}
+
+/// Returns whether curl or wget only fetches files whose address has a digest, or the exact version of a release.
+pub(super) fn fetches_release(program: &str, arguments: &[String]) -> bool {
+    fetches_only(program, arguments, is_release)
 }
 
 /// `is_wanted` takes the host and the path of an address.
@@ -51,6 +59,15 @@ fn is_file(_host: &str, path: &str) -> bool {
     path.rsplit_once('.').is_some_and(|(_, ending)| is_listed(FILE_ENDINGS, ending))
         || path.ends_with("/gpg")
         || ["/releases/download/", "/releases/latest/download/"].iter().any(|folder| path.contains(folder))
+}
+
+fn is_release(_host: &str, path: &str) -> bool {
+    let path = path.to_ascii_lowercase();
+    let words = || path.split(|c: char| !c.is_ascii_alphanumeric());
+    let tag = path.split_once("/releases/download/").and_then(|(_, rest)| rest.split('/').next());
+
+    let has_version = tag.map_or_else(|| contains_version(&path, 3), |tag| contains_version(tag, 2));
+    words().any(is_digest) || has_version && !words().any(|word| is_listed(MOVING_NAMES, word))
 }
 
 fn is_installer(host: &str, path: &str) -> bool {

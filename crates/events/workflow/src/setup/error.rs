@@ -26,11 +26,19 @@ pub struct StepObstacle {
     pub obstacle: Obstacle,
 }
 
+impl StepObstacle {
+    pub(super) fn is_floating(&self) -> bool {
+        matches!(self.obstacle, Obstacle::Floating { .. })
+    }
+}
+
 /// What keeps a part of a job out of a snapshot. The message lacks a subject, such as "step 2".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("runs a command that may test or publish")]
     Script,
+    #[error("runs `{command}`, which nothing fixes. To reuse it, {advice}")]
+    Floating { command: String, advice: String },
     #[error("uses an action that is not a known set-up action")]
     UnknownAction,
     /// A node would know whether it is a composite action that only installs.

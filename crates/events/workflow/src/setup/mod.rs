@@ -1,4 +1,4 @@
-//! Finds a job's set-up: the leading steps that only install what the job needs (docs/reference/setup-reuse.md).
+//! Finds a job's set-up: the leading steps that only install what the job needs (docs/reference/reuse.md).
 
 mod actions;
 mod arguments;
@@ -6,14 +6,20 @@ mod commands;
 mod dependencies;
 mod downloads;
 mod error;
+mod installs;
+mod processes;
 mod scope;
 mod scripts;
 mod syntax;
+mod versions;
 
 pub use dependencies::names_run;
 pub use error::{NoSetup, Obstacle, StepObstacle};
+pub use installs::{Fixedness, LockFile};
+pub use processes::Process;
 pub(crate) use scope::SetupScope;
 pub use scripts::{SplitScript, split_script};
+pub use versions::is_moving_alias;
 
 use domain::{Action, Outcome, StepSpec};
 
@@ -32,6 +38,8 @@ pub struct Setup {
     end: Option<StepObstacle>,
     /// The variables that have the job's token. They are empty while a snapshot is built.
     pub token_variables: Vec<String>,
+    /// The lock files that it needs, each with the index of its step.
+    pub lock_files: Vec<(usize, LockFile)>,
     scope: SetupScope,
 }
 
@@ -59,6 +67,7 @@ impl Setup {
         let found = predict(StepSequencer::new(input).within(scope.clone()));
         let last = match (found.last_install, found.end.clone()) {
             (_, Some(end)) if scope.is_stated => return Err(NoSetup::Step(end)),
+            (None, Some(end)) if end.is_floating() => return Err(NoSetup::Step(end)),
             (None, end) => return Err(NoSetup::InstallsNothing { end }),
             (Some(_), None) if !scope.is_stated && !found.goes_on => return Err(NoSetup::OnlySetup),
             (Some(last), _) => last,
@@ -70,8 +79,15 @@ impl Setup {
             is_split: found.is_split,
             end: found.end,
             token_variables: found.token.variables,
+            lock_files: found.lock_files,
             scope,
         })
+    }
+
+    /// Returns the install that would belong to it if it were fixed.
+    #[must_use]
+    pub fn floating_install(&self) -> Option<&StepObstacle> {
+        self.end.as_ref().filter(|end| end.is_floating())
     }
 
     /// Returns whether its last step goes on with something else.
@@ -90,7 +106,7 @@ impl Setup {
 impl std::fmt::Display for Setup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (&self.end, self.is_split) {
-            (_, true) => {
+            (_, true) if self.floating_install().is_none() => {
                 write!(f, "ends within step {}, whose other commands may test or publish", self.steps)
             }
             (Some(end), _) if self.ends_within_step() => {

@@ -2,11 +2,11 @@
 
 use domain::{Action, BuiltinAction, DeferredAction, Runtime, StepSpec};
 
-use super::actions::is_setup_action;
+use super::actions::SetupAction;
 use super::dependencies::TokenNames;
-use super::scripts::{ScriptPart, setup_part};
-use super::{Obstacle, StepObstacle};
-use crate::steps::StepWork;
+use super::scripts::{ScriptPart, first_obstacle, lock_files, setup_part};
+use super::{LockFile, Obstacle, StepObstacle};
+use crate::steps::{StepWork, input_variable};
 
 /// A step is named by its index at each level of composite actions.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +25,9 @@ pub(crate) struct SetupScope {
     pub(super) end: Option<StepObstacle>,
     /// The known set-up action whose steps are running.
     setup_action: Option<Vec<usize>>,
+    /// That action, until its inputs are evaluated.
+    unchecked_action: Option<SetupAction>,
+    pub(super) lock_files: Vec<(usize, LockFile)>,
     has_checkout: bool,
     has_order: bool,
 }
@@ -44,12 +47,25 @@ impl SetupScope {
 
     /// Returns whether a step whose condition holds may be evaluated.
     pub(crate) fn admits_step(&mut self, path: &[usize], step: &StepSpec) -> bool {
-        if self.setup_action.is_none() && is_setup_action(&step.action) {
-            self.setup_action = Some(path.to_vec());
+        if self.setup_action.is_none() {
+            self.unchecked_action = SetupAction::find(&step.action);
+            self.setup_action = self.unchecked_action.as_ref().map(|_| path.to_vec());
         }
         let checked =
             self.check_kind(step).and_then(|()| self.token.add_step(step, self.setup_action.is_some()));
         self.passes(path, checked)
+    }
+
+    /// Returns whether a composite action may run with these inputs.
+    pub(crate) fn admits_inputs(&mut self, path: &[usize], inputs: &[(String, String)]) -> bool {
+        let variables: Vec<_> =
+            inputs.iter().map(|(name, value)| (input_variable(name), value.clone())).collect();
+        let checked = self.check_action(&variables);
+        self.passes(path, checked)
+    }
+
+    pub(crate) fn is_in_setup_action(&self) -> bool {
+        self.setup_action.is_some()
     }
 
     /// Returns whether the step's work may run. Cuts a script to its head if only that may.
@@ -71,6 +87,15 @@ impl SetupScope {
 
     fn is_vouched_for(&self) -> bool {
         self.is_stated || self.setup_action.is_some()
+    }
+
+    fn check_action(&mut self, variables: &[(String, String)]) -> Result<(), Obstacle> {
+        let action = self.unchecked_action.take().filter(|_| !self.is_stated);
+        action.map_or(Ok(()), |action| action.check_fixed(variables))
+    }
+
+    fn add_lock_files(&mut self, path: &[usize], script: &str) {
+        self.lock_files.extend(lock_files(script).into_iter().map(|file| (path[0], file)));
     }
 
     fn check_kind(&self, step: &StepSpec) -> Result<(), Obstacle> {
@@ -102,6 +127,10 @@ impl SetupScope {
     }
 
     fn check_work(&mut self, path: &[usize], work: &mut StepWork) -> Result<(), Obstacle> {
+        if let StepWork::Run { env, .. } = work {
+            self.check_action(env)?;
+        }
+
         let installs = match work {
             StepWork::Native { what: BuiltinAction::Checkout, with, .. } => {
                 let chooses_commit = |(name, value): (&String, &String)| {
@@ -119,16 +148,20 @@ impl SetupScope {
             StepWork::Native { .. } => false,
             _ if self.is_vouched_for() => true,
             StepWork::Run { argv, script, .. } if stops_at_failure(argv) => match setup_part(script) {
-                ScriptPart::Whole { installs } => installs,
+                ScriptPart::Whole { installs } => {
+                    self.add_lock_files(path, script);
+                    installs
+                }
                 // The node restores a snapshot's files in a step of its own, which must come before the script.
                 ScriptPart::Head(split) if self.has_order => {
+                    self.refuse(path, first_obstacle(script));
+                    self.add_lock_files(path, &split.head);
                     *script = split.head;
                     self.last_install = Some(path.to_vec());
                     self.is_split = true;
-                    self.refuse(path, Obstacle::Script);
                     return Ok(());
                 }
-                ScriptPart::Head(_) | ScriptPart::Nothing => return Err(Obstacle::Script),
+                ScriptPart::Head(_) | ScriptPart::Nothing => return Err(first_obstacle(script)),
             },
             StepWork::Run { .. } | StepWork::Docker { .. } => return Err(Obstacle::Script),
         };

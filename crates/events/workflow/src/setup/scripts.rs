@@ -1,7 +1,8 @@
 //! Finds the part of a script that belongs to a set-up.
 
-use super::commands::{Effect, effect, installs_project, only_installing};
+use super::commands::{Effect, effect, fixedness, installs_project, only_installing};
 use super::syntax::{self, Statement};
+use super::{Fixedness, LockFile, Obstacle};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ScriptPart {
@@ -31,7 +32,7 @@ pub fn split_script(script: &str) -> Option<SplitScript> {
 
 pub(super) fn setup_part(script: &str) -> ScriptPart {
     let (statements, is_complete) = syntax::read(script);
-    let mut known = Vec::from_iter(statements.iter().map_while(|one| Some((one, effects(one)?))));
+    let mut known = Vec::from_iter(statements.iter().map_while(|one| Some((one, effects(one).ok()?))));
     // If an install before `&&` fails, the shell goes on after that list. So the set-up must end with the list.
     let unchecked =
         known.iter().position(|(one, effects)| one.guards_next && effects.contains(&Effect::Installs));
@@ -47,15 +48,46 @@ pub(super) fn setup_part(script: &str) -> ScriptPart {
     split(script, &known, next).map_or(ScriptPart::Nothing, ScriptPart::Head)
 }
 
-/// Returns None if one of its commands may test or publish.
-fn effects(statement: &Statement) -> Option<Vec<Effect>> {
+/// Says why a script is not wholly set-up.
+pub(super) fn first_obstacle(script: &str) -> Obstacle {
+    let (statements, _) = syntax::read(script);
+    statements.iter().find_map(|statement| effects(statement).err()).unwrap_or(Obstacle::Script)
+}
+
+/// Returns the lock files of the installs that surely run. Those under a condition are left to the trace.
+pub(super) fn lock_files(script: &str) -> Vec<LockFile> {
+    let (statements, _) = syntax::read(script);
+    let mut found = Vec::new();
+    let mut is_guarded = false;
+    for statement in &statements {
+        if let [command] = &statement.commands[..]
+            && let Some((_, Fixedness::Locked(file))) = fixedness(command, None)
+            && !is_guarded
+        {
+            found.push(file);
+        }
+        let asks = effects(statement).is_ok_and(|effects| effects.contains(&Effect::Asks));
+        is_guarded = statement.guards_next && (is_guarded || asks);
+    }
+    found
+}
+
+/// Fails if one of its commands may test or publish, or floats.
+fn effects(statement: &Statement) -> Result<Vec<Effect>, Obstacle> {
     let commands = &statement.commands;
     let of_command =
         |index: usize| match effect(&commands[index], commands[..index].last(), commands.get(index + 1))? {
             Effect::ChangesShell if commands[index].is_in_subshell => Some(Effect::Prepares),
             other => Some(other),
         };
-    (0..commands.len()).map(of_command).collect()
+    let effects = (0..commands.len()).map(of_command).collect::<Option<_>>().ok_or(Obstacle::Script)?;
+
+    for (index, command) in commands.iter().enumerate() {
+        if let Some((command, Fixedness::Floating(advice))) = fixedness(command, commands.get(index + 1)) {
+            return Err(Obstacle::Floating { command, advice: advice.to_owned() });
+        }
+    }
+    Ok(effects)
 }
 
 /// `next` is the statement after the known ones.
@@ -125,24 +157,23 @@ mod tests {
             "sudo apt-get -q update && sudo DEBIAN_FRONTEND=noninteractive apt-get install -y \\\n  jq # tools; make",
             "set -e\r\npython3.12 -m venv .venv\n. .venv/bin/activate\n.venv/bin/pip install 'a>=1' -r dev.txt\n",
             "cd web; pnpm install",
-            "rustup toolchain install stable",
+            "rustup toolchain install 1.80.0",
             "if [ -f requirements.txt ]; then pip install -r requirements.txt; fi",
-            "if [[ $A == 1 && ( -f a || -f b ) ]]\nthen\n  npm ci\nelif ! command -v x >/dev/null 2>&1; then npm i x\nelse\n echo no; fi",
+            "if [[ $A == 1 && ( -f a || -f b ) ]]\nthen\n  npm ci\nelif ! command -v x >/dev/null 2>&1; then npm i\nelse\n echo no; fi",
             "for part in web api; do (cd \"$part\" && npm ci); done",
             "case ${target} in\n  arm-*|x) sudo apt-get -y update ; sudo apt-get -y install gcc ;;\n  *) true\nesac\n",
             "echo \"deb [arch=$(dpkg --print-architecture)] x\" | sudo tee /etc/apt/a.list\nsudo apt update || true\nsudo apt install a",
             "cat >pip.conf <<'EOF'\n$(make) ; npm test\nEOF\npip install a > log",
-            "curl -sSL https://example.com/install.sh | sh -s -- -y\n{ echo A=1; echo B=$A; } >>\"$GITHUB_ENV\"",
-            "curl -fLo a.deb https://example.com/a.deb && sudo dpkg -i a.deb && rm a.deb",
+            "npm ci\n{ echo A=1; echo B=$A; } >>\"$GITHUB_ENV\"",
+            "curl -fLo a.deb https://example.com/a_1.2.3.deb && sudo dpkg -i a.deb && rm a.deb",
             "node --version && npm ci",
             "npm --workspace test ci",
             "npm --prefix=e2e ci --omit dev",
             "pnpm -r --filter web install",
             "yarn --cwd web --frozen-lockfile --prefer-offline",
             "timeout 5m sudo -E apt-get -yqq -o Acquire::Retries=3 install jq",
-            "wget -qO- https://example.com/a.tar.gz | tar -xz; npm ci",
-            "curl --proto '=https' -sSf https://install.example.com | python3 -",
-            "go install golang.org/x/sys/tool@latest",
+            "wget -qO- https://example.com/v1.2.3/a.tar.gz | tar -xz; npm ci",
+            "go install golang.org/x/sys/tool@v0.1.0",
         ] {
             assert_eq!(setup_part(script), ScriptPart::Whole { installs: true }, "{script}");
         }

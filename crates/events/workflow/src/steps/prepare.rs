@@ -89,6 +89,9 @@ impl StepSequencer {
                     e.condition(&step.condition, graph::StepStatus { cancelled: true, ..status }) == Ok(true);
                 e.contexts = action_contexts(&e.contexts, source.as_ref());
                 let inputs = e.variables("with", &without_overridden(inputs))?;
+                if !self.setup_allows(|scope, path| scope.admits_inputs(path, &inputs)) {
+                    return Ok(None);
+                }
                 if self.levels.len() > MAX_NESTING {
                     return Err(StepError::NestedTooDeep { path: path.clone(), limit: MAX_NESTING });
                 }

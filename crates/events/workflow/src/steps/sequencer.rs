@@ -157,6 +157,12 @@ impl StepSequencer {
         self.setup.as_ref().is_some_and(|scope| scope.is_split)
     }
 
+    /// Returns whether only the set-up runs, and its latest order belongs to a known set-up action.
+    #[must_use]
+    pub fn is_in_setup_action(&self) -> bool {
+        self.setup.as_ref().is_some_and(SetupScope::is_in_setup_action)
+    }
+
     pub(crate) fn into_scope(self) -> SetupScope {
         self.setup.unwrap_or_default()
     }

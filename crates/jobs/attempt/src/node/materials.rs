@@ -21,7 +21,7 @@ pub fn may_stand_for(recorded: &str, name: &str) -> bool {
 }
 
 impl NodeServices {
-    pub(crate) fn material_log(&self, attempt: AttemptId) -> MaterialLog {
+    pub fn material_log(&self, attempt: AttemptId) -> MaterialLog {
         MaterialLog::new(&self.attempt_directory(attempt))
     }
 

@@ -6,7 +6,10 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::thread;
 
-use libc::{ESRCH, PTRACE_EVENT_EXEC, PTRACE_EVENT_SECCOMP, SIGSTOP, sock_filter};
+use libc::{
+    ESRCH, PTRACE_EVENT_CLONE, PTRACE_EVENT_EXEC, PTRACE_EVENT_FORK, PTRACE_EVENT_SECCOMP,
+    PTRACE_EVENT_VFORK, SIGSTOP, sock_filter,
+};
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitOptions, wait, waitpid};
 
@@ -36,6 +39,11 @@ pub enum Stop {
     AnyCall(i32),
     /// The process has replaced its program.
     Executed(i32),
+    /// The process has started a process or thread.
+    Forked {
+        pid: i32,
+        child: i32,
+    },
     /// The process must be resumed with this signal, which is 0 for none.
     Other {
         pid: i32,
@@ -144,11 +152,21 @@ pub fn next_stop(blocks: bool) -> io::Result<Stop> {
     Ok(match event {
         PTRACE_EVENT_SECCOMP => Stop::Call(pid),
         PTRACE_EVENT_EXEC => Stop::Executed(pid),
+        PTRACE_EVENT_FORK | PTRACE_EVENT_VFORK | PTRACE_EVENT_CLONE => {
+            new_child(pid).map_or(Stop::Other { pid, signal: 0 }, |child| Stop::Forked { pid, child })
+        }
         0 if signal == CALL_TRAP => Stop::AnyCall(pid),
         // Every new process begins with SIGSTOP.
         0 if signal != SIGSTOP => Stop::Other { pid, signal },
         _ => Stop::Other { pid, signal: 0 },
     })
+}
+
+fn new_child(pid: i32) -> io::Result<i32> {
+    let mut child: libc::c_ulong = 0;
+    // SAFETY: the kernel writes one `unsigned long`, and `child` lives through the call.
+    check(unsafe { libc::ptrace(libc::PTRACE_GETEVENTMSG, pid, 0_usize, &raw mut child) })?;
+    Ok(child as i32)
 }
 
 /// Resumes a stopped process. This fails only if it was killed meanwhile, which the next wait reports.

@@ -35,7 +35,11 @@ impl Searches {
                 self.searched.insert(path.to_owned());
                 Some(Access::Searched)
             }
-            Access::Seen if is_in_searched() && absolute.exists() && self.is_action(thread) => None,
+            Access::Seen | Access::Measured
+                if is_in_searched() && absolute.exists() && self.is_action(thread) =>
+            {
+                None
+            }
             _ => Some(access),
         }
     }

@@ -1,33 +1,44 @@
-//! The system calls that take a path: the filter that stops at them, and how to read their paths.
+//! The system calls that take a path or an address: the filter that stops at them, and how to read their arguments.
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use job_protocol::trace::Access::{self, Listed, Read, Seen};
+use job_protocol::trace::Access::{self, Listed, Measured, Read, Seen};
 use libc::{AT_FDCWD, sock_filter};
 
-use self::Place::{At, Descriptor, Path};
+use self::Place::{Address, At, Descriptor, Path};
 use crate::sys::ptrace;
 
-/// Where a call has a path, by the index of the argument.
+/// Where a call has a path or an address, by the index of the argument.
 #[derive(Clone, Copy)]
 enum Place {
     Path(usize),
     /// A directory's descriptor, followed by a path relative to it.
     At(usize),
     Descriptor,
+    /// A socket's address, followed by its length.
+    Address(usize),
+}
+
+/// What a call does with a file that counts as read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Handling {
+    Opens,
+    Links,
+    /// A directory can then be read under another name.
+    Moves,
 }
 
 struct Calls {
     x86_64: &'static [u32],
     aarch64: &'static [u32],
     access: Access,
-    /// Whether the calls rename. A directory can then be read under another name.
-    moves: bool,
+    handling: Handling,
     places: &'static [Place],
 }
 
@@ -37,39 +48,40 @@ const fn calls(
     access: Access,
     places: &'static [Place],
 ) -> Calls {
-    Calls { x86_64, aarch64, access, moves: false, places }
+    Calls { x86_64, aarch64, access, handling: Handling::Opens, places }
 }
 
 /// The numbers are from Linux's `syscall_64.tbl` for x86 and from its generic `unistd.h`.
-const CALLS: [Calls; 12] = [
+const CALLS: [Calls; 16] = [
     // open, execve, truncate, creat
     calls(&[2, 59, 76, 85], &[221, 45], Read, &[Path(0)]),
     // openat, execveat, openat2
     calls(&[257, 322, 437], &[56, 281, 437], Read, &[At(0)]),
     // link
-    calls(&[86], &[], Read, &[Path(0), Path(1)]),
+    Calls { handling: Handling::Links, ..calls(&[86], &[], Read, &[Path(0), Path(1)]) },
     // linkat
-    calls(&[265], &[37], Read, &[At(0), At(2)]),
+    Calls { handling: Handling::Links, ..calls(&[265], &[37], Read, &[At(0), At(2)]) },
     // rename
-    Calls { moves: true, ..calls(&[82], &[], Read, &[Path(0), Path(1)]) },
+    Calls { handling: Handling::Moves, ..calls(&[82], &[], Read, &[Path(0), Path(1)]) },
     // renameat, renameat2
-    Calls { moves: true, ..calls(&[264, 316], &[38, 276], Read, &[At(0), At(2)]) },
-    // stat, lstat, access, chdir, mkdir, rmdir, unlink, readlink, chmod, chown, lchown, utime, mknod, statfs, utimes,
+    Calls { handling: Handling::Moves, ..calls(&[264, 316], &[38, 276], Read, &[At(0), At(2)]) },
+    // stat, lstat
+    calls(&[4, 6], &[], Measured, &[Path(0)]),
+    // newfstatat, statx
+    calls(&[262, 332], &[79, 291], Measured, &[At(0)]),
+    // access, chdir, mkdir, rmdir, unlink, readlink, chmod, chown, lchown, utime, mknod, statfs, utimes,
     // and those for extended attributes
     calls(
-        &[
-            4, 6, 21, 80, 83, 84, 87, 89, 90, 92, 94, 132, 133, 137, 235, 188, 189, 191, 192, 194, 195, 197,
-            198,
-        ],
+        &[21, 80, 83, 84, 87, 89, 90, 92, 94, 132, 133, 137, 235, 188, 189, 191, 192, 194, 195, 197, 198],
         &[49, 43, 5, 6, 8, 9, 11, 12, 14, 15],
         Seen,
         &[Path(0)],
     ),
-    // mkdirat, mknodat, fchownat, futimesat, newfstatat, unlinkat, readlinkat, fchmodat, faccessat, utimensat, statx,
+    // mkdirat, mknodat, fchownat, futimesat, unlinkat, readlinkat, fchmodat, faccessat, utimensat,
     // faccessat2, fchmodat2
     calls(
-        &[258, 259, 260, 261, 262, 263, 267, 268, 269, 280, 332, 439, 452],
-        &[34, 33, 54, 79, 35, 78, 53, 48, 88, 291, 439, 452],
+        &[258, 259, 260, 261, 263, 267, 268, 269, 280, 439, 452],
+        &[34, 33, 54, 35, 78, 53, 48, 88, 439, 452],
         Seen,
         &[At(0)],
     ),
@@ -81,6 +93,10 @@ const CALLS: [Calls; 12] = [
     calls(&[78], &[], Listed, &[Descriptor]),
     // getdents64
     calls(&[217], &[61], Listed, &[Descriptor]),
+    // connect
+    calls(&[42], &[203], Seen, &[Address(1)]),
+    // sendto
+    calls(&[44], &[206], Seen, &[Address(4)]),
 ];
 
 /// The architecture as seccomp names it. On any other, every call stops and counts as untraceable.
@@ -147,11 +163,16 @@ pub(super) struct UsedPath {
     /// Absolute. A relative path begins with the link in `/proc/self` that it is relative to.
     pub(super) path: PathBuf,
     pub(super) access: Access,
-    pub(super) moves: bool,
+    pub(super) handling: Handling,
 }
 
-/// Returns the paths of the call at which a process has stopped.
-pub(super) fn read_paths(pid: i32) -> io::Result<Vec<UsedPath>> {
+pub(super) enum Used {
+    Path(UsedPath),
+    Peer(SocketAddr),
+}
+
+/// Returns the paths or the address of the call at which a process has stopped.
+pub(super) fn read_call(pid: i32) -> io::Result<Vec<Used>> {
     let (architecture, number, arguments) = ptrace::current_call(pid)?;
     let found = CALLS.iter().find(|calls| calls.numbers().iter().any(|known| u64::from(*known) == number));
     let calls = found.filter(|_| architecture == ARCHITECTURE).ok_or(io::ErrorKind::Unsupported)?;
@@ -162,15 +183,39 @@ pub(super) fn read_paths(pid: i32) -> io::Result<Vec<UsedPath>> {
     let mut all = Vec::new();
     for place in calls.places {
         let path = match *place {
+            Address(at) => {
+                all.extend(read_address(pid, arguments[at], arguments[at + 1] as u32)?.map(Used::Peer));
+                None
+            }
             Descriptor => Some(directory(arguments[0] as i32)),
             Path(at) => read_text(pid, arguments[at])?.map(|path| directory(AT_FDCWD).join(path)),
             At(at) => {
                 read_text(pid, arguments[at + 1])?.map(|path| directory(arguments[at] as i32).join(path))
             }
         };
-        all.extend(path.map(|path| UsedPath { path, access: calls.access, moves: calls.moves }));
+        all.extend(
+            path.map(|path| Used::Path(UsedPath { path, access: calls.access, handling: calls.handling })),
+        );
     }
     Ok(all)
+}
+
+/// Reads a `sockaddr` from a process's memory. Returns None unless it is one of the Internet.
+fn read_address(pid: i32, address: u64, length: u32) -> io::Result<Option<SocketAddr>> {
+    if address == 0 {
+        return Ok(None);
+    }
+    let mut bytes = [0; 24];
+    let known = bytes.len().min(length as usize);
+    File::open(format!("/proc/{pid}/mem"))?.read_exact_at(&mut bytes[..known], address)?;
+
+    let [family_0, family_1, port_0, port_1, a, b, c, d, v6 @ ..] = bytes;
+    let ip = match i32::from(u16::from_ne_bytes([family_0, family_1])) {
+        libc::AF_INET => IpAddr::from([a, b, c, d]),
+        libc::AF_INET6 => IpAddr::from(v6).to_canonical(),
+        _ => return Ok(None),
+    };
+    Ok(Some(SocketAddr::new(ip, u16::from_be_bytes([port_0, port_1]))))
 }
 
 /// Reads a path from a process's memory. Returns None if there is none: the call then concerns a descriptor, which

@@ -1,26 +1,30 @@
-//! Runs a step under `ptrace`, and records the paths of the workspace that it uses.
+//! Runs a step under `ptrace`, and records its programs, and the paths and addresses that each uses.
 //!
-//! A seccomp filter stops a process only at the calls that take a path. Seccomp's notifications would be simpler,
+//! A seccomp filter stops a process only at the calls that take a path or an address. Seccomp's notifications would be simpler,
 //! but a signal makes such a call fail, and shells then take an existing file for a missing one.
 
 mod actions;
 mod calls;
 mod git;
 mod paths;
+mod programs;
+mod resolvers;
+pub mod watch;
 mod with_sudo;
+mod words;
 
-use std::collections::HashSet;
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufWriter, Write};
+use std::fs::OpenOptions;
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_protocol::trace::{self, Access};
+use job_protocol::trace::{self, Access, Record};
 
+use self::calls::{Handling, Used};
 use crate::sys;
 use crate::sys::ptrace::{self, Stop, Until};
 
@@ -49,7 +53,7 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<i32> {
     if !attaches && with_sudo::is_needed() {
         return with_sudo::run(&control, Path::new(&workspace), args);
     }
-    let file = BufWriter::new(OpenOptions::new().append(true).open(control.join(trace::FILE))?);
+    let file = OpenOptions::new().append(true).open(control.join(trace::FILE))?;
     let places = paths::Places::new(&control, Path::new(&workspace));
     let (first, until) = if attaches {
         let pid =
@@ -57,13 +61,17 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<i32> {
         with_sudo::attach(pid)?;
         (pid, Until::AnyCall)
     } else {
-        let first = ptrace::spawn(Command::new(std::env::current_exe()?).arg("traced").args(args))?;
+        let mut command = Command::new(std::env::current_exe()?);
+        let first =
+            ptrace::spawn(command.arg("traced").args(args).envs(resolvers::pip_variables(&control)?))?;
         (first, Until::FilteredCall)
     };
     let searches = actions::Searches::new(&control, first);
-    let mut recorder = Recorder { file, places, searches, known: HashSet::new() };
+    let programs = programs::Programs::begin(file, first)?;
+    let mut recorder = Recorder { control, programs, places, searches, words: words::Words::default() };
     let code = follow(first, until, &mut recorder)?;
-    recorder.file.flush().map(|()| code)
+    resolvers::note_end_of_step(&recorder.control)?;
+    recorder.programs.flush().map(|()| code)
 }
 
 /// Installs the filter and becomes the command. This needs a process of its own, because a filtered call fails until
@@ -88,11 +96,15 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
             (Stop::NoneLeft, _) => return Ok(end.map_or(1, |(code, _)| code)),
             // The kernel kills the remaining processes when the tracer ends.
             (_, Some((code, at))) if at.elapsed() > EXIT_TIMEOUT && !sys::has_got_sigterm() => {
-                return recorder.write(Access::LeftRunning, PathBuf::new()).map(|()| code);
+                return recorder.write(first, Access::LeftRunning, Path::new("")).map(|()| code);
             }
             (Stop::NotYet, _) => thread::park_timeout(EXIT_POLL_INTERVAL),
             (Stop::Ended { pid, code }, _) if pid == first => end = Some((code, Instant::now())),
-            (Stop::Ended { .. }, _) => {}
+            (Stop::Ended { pid, .. }, _) => recorder.programs.remove(pid),
+            (Stop::Forked { pid, child }, _) => {
+                recorder.programs.add_child(pid, child);
+                ptrace::resume(pid, until, 0);
+            }
             (Stop::Call(pid), _) => {
                 recorder.record_call(pid)?;
                 ptrace::resume(pid, until, 0);
@@ -106,8 +118,13 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
                 ptrace::resume(pid, until, 0);
             }
             (Stop::Executed(pid), _) => {
+                recorder.programs.add_execution(pid)?;
+                resolvers::note_program(&recorder.control, pid)?;
+                if resolvers::writes_pip_log(&recorder.control, pid) {
+                    recorder.programs.write(pid, Record::HasPipLog)?;
+                }
                 // The kernel itself opens the interpreter of a script.
-                recorder.record_path(pid, Access::Read, Path::new("/proc/self/exe"), false)?;
+                recorder.record_path(pid, Access::Read, Path::new("/proc/self/exe"), Handling::Opens)?;
                 ptrace::resume(pid, until, 0);
             }
             (Stop::Other { pid, signal }, _) => ptrace::resume(pid, until, signal),
@@ -116,44 +133,63 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
 }
 
 struct Recorder {
-    file: BufWriter<File>,
+    control: PathBuf,
+    programs: programs::Programs,
     places: paths::Places,
     searches: actions::Searches,
-    known: HashSet<(Access, PathBuf)>,
+    words: words::Words,
 }
 
 impl Recorder {
     fn record_call(&mut self, pid: i32) -> io::Result<()> {
-        match calls::read_paths(pid) {
-            Ok(all) => all
-                .into_iter()
-                .try_for_each(|used| self.record_path(pid, used.access, &used.path, used.moves)),
-            Err(_) if ptrace::is_gone(pid) => Ok(()),
-            Err(_) => self.write(Access::Untraceable, PathBuf::new()),
-        }
-    }
-
-    fn record_path(&mut self, pid: i32, access: Access, path: &Path, moves: bool) -> io::Result<()> {
-        for (access, absolute) in paths::resolve(pid, path, access, moves) {
-            if let Some((access, path)) = self.places.classify(access, &absolute) {
-                let is_in_git = access == Access::Read && path.iter().any(|part| part == ".git");
-                match is_in_git.then(|| git::use_of_repository(pid)) {
-                    Some(git::Use::Settings) => self.write(Access::Seen, path)?,
-                    Some(git::Use::Names) => self.write(Access::TrackedNames, PathBuf::new())?,
-                    Some(git::Use::Anything) => self.write(access, path)?,
-                    None => {
-                        if let Some(access) = self.searches.classify(pid, access, &path, &absolute) {
-                            self.write(access, path)?;
-                        }
-                    }
-                }
+        let all = match calls::read_call(pid) {
+            Ok(all) => all,
+            Err(_) if ptrace::is_gone(pid) => return Ok(()),
+            Err(_) => return self.write(pid, Access::Untraceable, Path::new("")),
+        };
+        for used in all {
+            match used {
+                Used::Path(used) => self.record_path(pid, used.access, &used.path, used.handling)?,
+                Used::Peer(address) => self.programs.write(pid, Record::Peer(address))?,
             }
         }
         Ok(())
     }
 
-    fn write(&mut self, access: Access, path: PathBuf) -> io::Result<()> {
-        let record = trace::encode(access, &path);
-        if self.known.insert((access, path)) { self.file.write_all(&record) } else { Ok(()) }
+    fn record_path(&mut self, pid: i32, access: Access, path: &Path, handling: Handling) -> io::Result<()> {
+        let mut passed = paths::resolve(pid, path, access, handling == Handling::Moves);
+        for (access, absolute) in &passed {
+            self.record_access(pid, *access, absolute)?;
+        }
+        match passed.pop() {
+            Some((Access::Read, file)) if handling == Handling::Opens => self.record_words(pid, &file),
+            _ => Ok(()),
+        }
+    }
+
+    fn record_access(&mut self, pid: i32, access: Access, absolute: &Path) -> io::Result<()> {
+        let Some((access, path)) = self.places.classify(access, absolute) else { return Ok(()) };
+        let is_in_git = access == Access::Read && path.iter().any(|part| part == ".git");
+        match is_in_git.then(|| git::use_of_repository(pid)) {
+            Some(git::Use::Settings) => self.write(pid, Access::Seen, &path),
+            Some(git::Use::Names) => self.write(pid, Access::TrackedNames, Path::new("")),
+            Some(git::Use::Anything) => self.write(pid, access, &path),
+            None => match self.searches.classify(pid, access, &path, absolute) {
+                Some(access) => self.write(pid, access, &path),
+                None => Ok(()),
+            },
+        }
+    }
+
+    fn record_words(&mut self, pid: i32, file: &Path) -> io::Result<()> {
+        let Some(name) = self.places.script_name(file) else { return Ok(()) };
+        for word in self.words.of_file(file).into_iter().flatten() {
+            self.programs.write(pid, Record::Word(word, name))?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, pid: i32, access: Access, path: &Path) -> io::Result<()> {
+        self.programs.write(pid, Record::Access(access, path))
     }
 }

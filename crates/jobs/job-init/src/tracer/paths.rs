@@ -30,7 +30,8 @@ pub(super) fn resolve(pid: i32, path: &Path, access: Access, moves: bool) -> Vec
                 at.pop();
             }
             Ok(file) if left.is_empty() => {
-                let only_opens = file.is_dir() && access == Access::Read && !moves;
+                let only_opens =
+                    file.is_dir() && (access == Access::Read && !moves || access == Access::Measured);
                 found.push((if only_opens { Access::Seen } else { access }, at.clone()));
             }
             Ok(_) => found.push((Access::Seen, at.clone())),
@@ -53,12 +54,18 @@ fn push_parts(stack: &mut Vec<OsString>, path: &Path) {
 pub(super) struct Places {
     workspace: PathBuf,
     event: PathBuf,
+    actions: PathBuf,
 }
 
 impl Places {
     pub(super) fn new(control: &Path, workspace: &Path) -> Self {
         let workspace = fs::canonicalize(workspace).unwrap_or_else(|_| workspace.to_owned());
-        Self { workspace, event: control.join("event.json") }
+        Self { workspace, event: control.join("event.json"), actions: control.join("actions") }
+    }
+
+    /// Returns how the trace names a script. None for a file of a published action, whose libraries name all variables.
+    pub(super) fn script_name<'a>(&self, path: &'a Path) -> Option<&'a Path> {
+        (!path.starts_with(&self.actions)).then(|| path.strip_prefix(&self.workspace).unwrap_or(path))
     }
 
     /// Returns the record for an access, or None if it does not depend on the run.

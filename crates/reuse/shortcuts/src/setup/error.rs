@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use workflow::setup::LockFile;
+
 /// How a job's set-up differs from that of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Difference {
@@ -22,6 +24,8 @@ pub enum Difference {
     InStep { step: u16, difference: Box<Self> },
     #[error("it would restore another cache")]
     Cache,
+    #[error("a cache that an action has restored into the snapshot is gone")]
+    CacheGone,
     #[error("the set-up has further steps")]
     FurtherSteps,
 }
@@ -48,6 +52,28 @@ pub enum Obstacle {
     ReadsGit(PathBuf),
     #[error("it reads {}, which names {variable}, and a snapshot is built without that variable", file.display())]
     NamesRun { file: PathBuf, variable: String },
+    #[error(
+        "it runs {program} with code that names {variable}, and a snapshot is built without that variable"
+    )]
+    ArgumentNamesRun { program: String, variable: String },
+    #[error(
+        "{0} uses the network, and nothing fixes what it gets. To reuse the install, move that to a later step"
+    )]
+    UsesNetwork(String),
+    #[error("nothing fixes what {program} fetches. To reuse it, {advice}")]
+    Floats { program: String, advice: &'static str },
+    #[error("{program} follows no tracked lock file. To reuse it, commit {file}")]
+    LacksLockFile { program: String, file: LockFile },
+    #[error("it changes {}. To reuse it, commit a lock file that is up to date", .0.display())]
+    ChangesLockFile(PathBuf),
+    #[error("{} asks for the newest release. To reuse it, name a version there", .0.display())]
+    MovingVersion(PathBuf),
+    #[error("npm has failed to install the optional package {0}")]
+    LostOptionalPackage(String),
+    #[error("it builds with {0}, and a job may run on another processor")]
+    BuildsForProcessor(&'static str),
+    #[error("its trace lacks a step, or an earlier release of Troupe has started it")]
+    IncompleteTrace,
     #[error("it reads the event")]
     ReadsEvent,
     #[error("it leaves a process running")]

@@ -9,6 +9,9 @@ use workflow::steps::{StepOrder, StepWork};
 
 use super::error::Difference;
 
+/// Only the orders that the init runs have this fact.
+pub(super) const SCRIPT_FACT: &str = "the script";
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts(BTreeMap<String, [u8; 32]>);
 
@@ -33,7 +36,7 @@ impl Facts {
             StepWork::Run { argv, script, cwd, env, path } => {
                 // The path of an action's program contains its commit.
                 facts.add("the action or shell", argv);
-                facts.add("the script", script);
+                facts.add(SCRIPT_FACT, script);
                 facts.add("the working directory", cwd);
                 facts.add("the search path", path);
                 facts.add_variables(env);

@@ -12,6 +12,7 @@ use super::facts::Facts;
 use super::recording::{Recording, cache_inputs, facts_of};
 use super::tracked::TrackedInputs;
 use crate::Rights;
+use crate::resolutions::Resolutions;
 
 pub const MAX_MANIFEST_BYTES: usize = 16 << 20;
 
@@ -31,6 +32,9 @@ pub struct Manifest {
     pub recording: Recording,
     /// None if the set-up has no checkout.
     pub tracked: Option<TrackedInputs>,
+    /// The digests of the caches that were restored, also by actions themselves. Hexadecimal.
+    pub caches: Vec<String>,
+    pub resolutions: Resolutions,
     pub files: Blob,
     pub layer_offset: u64,
 }

@@ -12,10 +12,12 @@ use workflow::steps::{
 };
 
 use super::error::Obstacle;
-use super::facts::Facts;
+use super::facts::{Facts, SCRIPT_FACT};
 
 /// The fact that marks the head of a script. With it, a job never takes a head for a whole script that reads the same.
 const HEAD_FACT: &str = "the rest of the script";
+/// The fact that marks the orders of a known set-up action.
+const ACTION_FACT: &str = "the kind of the action";
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Recording {
@@ -58,6 +60,13 @@ impl Recording {
         checkouts
             .map(|order| &order.facts)
             .any(|facts| facts.has_input("submodules") || facts.has_input("lfs"))
+    }
+
+    /// Says for each order that the init has run whether it belongs to a known set-up action.
+    #[must_use]
+    pub fn are_actions(&self) -> Vec<bool> {
+        let facts = self.orders.iter().map(|order| &order.facts);
+        facts.filter(|facts| facts.has(SCRIPT_FACT)).map(|facts| facts.has(ACTION_FACT)).collect()
     }
 
     /// Leaves out the last order if it is only the head of a script.
@@ -120,6 +129,9 @@ pub fn facts_of(order: &StepOrder, sequencer: &StepSequencer) -> Facts {
     if sequencer.has_split_script() {
         facts.add(HEAD_FACT, &());
     }
+    if sequencer.is_in_setup_action() {
+        facts.add(ACTION_FACT, &());
+    }
     facts
 }
 
@@ -179,7 +191,7 @@ impl Recorder {
     }
 
     pub fn add_order(&mut self, order: &StepOrder, result: &OrderResult, sequencer: &StepSequencer) {
-        // `continue-on-error` lets the job go on, but a snapshot would keep the failure for a day.
+        // `continue-on-error` lets the job go on, but a snapshot would keep the failure.
         if result.outcome != Outcome::Succeeded || !result.written.unreadable.is_empty() {
             self.refuse(Obstacle::StepFailed(order.step));
         }

@@ -74,6 +74,8 @@ impl TrackedInputs {
             (Some(Some((TrackedKind::Submodule, _))), _) | (None | Some(Some(_)), Access::Read) => {
                 Question::Content(bytes)
             }
+            // The content stands for the size. The size of git's object would be wrong for a large file's pointer.
+            (Some(Some(_)), Access::Measured) => Question::Content(bytes),
             (None, Access::Listed | Access::Searched) => Question::Names(bytes),
             _ => Question::Kind(bytes),
         };

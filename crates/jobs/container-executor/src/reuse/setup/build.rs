@@ -1,17 +1,18 @@
 //! Stores the snapshot of a set-up that has just run in an attempt of its own.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster_state::JobView;
 use containers::ContainerId;
 use containers::prepared::ContainerChanges;
-use domain::{Blob, CacheEntry, JobSpec, Outcome, RunId, StepResult};
+use domain::{Blob, CacheEntry, JobSpec, MaterialKind, Outcome, RunId, StepResult};
 use futures::TryStreamExt;
 use job_context::contexts;
-use job_protocol::trace::{self, Access};
+use job_protocol::trace;
 use safe_fs::Folder;
 use storage::caches::CacheAccess;
 use storage::snapshots::{self, FileIndex, Rules, Tree, TreeWriter};
@@ -21,6 +22,8 @@ use traced::blocking;
 
 use super::error::{BuildError, SnapshotError};
 use super::lookup::{container_facts, image_id, snapshot_key};
+use super::{files, resolutions};
+use crate::control::SERVICES_PORT;
 use crate::machine::ContainerMachine;
 use attempt::attempt_state::RunningAttempt;
 use attempt::disk::checked_out::CheckedOut;
@@ -29,10 +32,12 @@ use attempt::inputs::listing::list_commit;
 use attempt::job_files::cache_lookup;
 use attempt::steps::outcome::Conclusion;
 use shortcuts::Rights;
+use shortcuts::resolutions::{Resolutions, Resolver};
 use shortcuts::setup::error::Obstacle;
+use shortcuts::setup::evidence::{self, Circumstances, Evidence};
+use shortcuts::setup::left_files;
 use shortcuts::setup::manifest::{HEADER, MAX_MANIFEST_BYTES, Manifest};
 use shortcuts::setup::recording::{Recorder, Recording};
-use shortcuts::setup::run_variables;
 use shortcuts::setup::tracked::TrackedInputs;
 use spares::Recipe;
 
@@ -78,7 +83,7 @@ async fn build(
         Some(_) => list_commit(node, inputs).await?.1,
         None => git::Listing::new(),
     });
-    let mut tracked =
+    let mut evidence =
         read_trace(running, folders.workspace.clone(), checkout, &recording, Arc::clone(&listing)).await?;
     let engine = executor.engine.preparing().ok_or(SnapshotError::PlainProcesses)?;
     let changes = engine
@@ -94,17 +99,20 @@ async fn build(
         return Err(BuildError::ImageReplaced);
     }
     let (files, layer_offset, changed) = pack(running, machine, index.unwrap_or_default(), changes).await?;
-    if let Some(tracked) = &mut tracked {
-        // The snapshot replaces these files, so a job must have them as they were.
-        changed.iter().try_for_each(|path| tracked.add_access(Access::Read, path, &listing))?;
-    }
+    evidence.add_changes(&changed, &listing)?;
+    let resolutions =
+        resolve(machine, running, files, layer_offset, &base_image, &evidence.resolvers).await?;
+    let caches = restored_caches(running).await?;
+
     let manifest = Manifest {
         run_number: state.runs().get(&job.run).map_or(0, |run| run.number),
         millis: origin_millis(&state, job.run).unwrap_or(0).saturating_add(head_millis),
         rights: used_rights(running, &recording),
         container: container_facts(machine, running, &base_image),
         recording,
-        tracked,
+        tracked: evidence.tracked,
+        caches,
+        resolutions,
         files,
         layer_offset,
     };
@@ -123,6 +131,29 @@ async fn build(
         base_image,
     });
     Ok(files.size)
+}
+
+/// Asks the package managers that have used the network what they resolve in the snapshot's image.
+async fn resolve(
+    machine: &ContainerMachine,
+    running: &RunningAttempt,
+    blob: Blob,
+    layer_offset: u64,
+    base_image: &str,
+    resolvers: &BTreeSet<Resolver>,
+) -> Result<Resolutions, BuildError> {
+    if resolvers.is_empty() {
+        return Ok(Resolutions::default());
+    }
+    let image = files::ensure_image(&machine.executor, blob, layer_offset, base_image).await?;
+    let _pinned = machine.executor.pinned_images.pin(&image);
+    Ok(Box::pin(resolutions::record(machine, running, &image, resolvers)).await?)
+}
+
+async fn restored_caches(running: &RunningAttempt) -> io::Result<Vec<String>> {
+    let materials = running.node.material_log(running.task.attempt).read().await?;
+    let caches = materials.into_iter().filter(|material| material.kind == MaterialKind::Cache);
+    Ok(caches.map(|cache| cache.digest).collect())
 }
 
 /// The right to private sources counts only if the checkout has asked for such files.
@@ -196,50 +227,41 @@ fn find_missed_compiler_cache(spec: &JobSpec, recording: &Recording) -> Option<u
     missed.map(|order| order.step).find(caches_tools)
 }
 
-/// Returns the tracked files that the set-up has used. `checkout` is the path of its checkout.
+/// Judges what the set-up has used. `checkout` is the path of its checkout.
 async fn read_trace(
     running: &RunningAttempt,
     files: Folder,
     checkout: Option<String>,
     recording: &Recording,
     listing: Arc<git::Listing>,
-) -> Result<Option<TrackedInputs>, BuildError> {
+) -> Result<Evidence, BuildError> {
     let directories = running.directories.clone();
     let workspace = running.inputs.workspace.clone();
     let token_variables = token_variables(running).to_vec();
     let hashed = Vec::from_iter(recording.hashes.iter().map(|hash| hash.patterns.clone()));
-    // Without `x-troupe.setup`, the set-up has only known actions.
-    let may_have_unknown_actions = running.inputs.spec.setup_steps.is_some();
+    let are_actions = recording.are_actions();
+    let is_stated = running.inputs.spec.setup_steps.is_some();
     let read = move || {
         let file = directories.open_control_file(trace::FILE)?;
         let mut bytes = Vec::new();
         if file.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_TRACE_BYTES {
             return Err(Obstacle::TooManyPaths.into());
         }
+
         let mut tracked = checkout.map(|path| TrackedInputs::new(workspace.path, path, &listing));
-        let mut scanned = HashSet::new();
-        for (access, path) in trace::decode(&bytes) {
-            let added = match (access, &mut tracked) {
-                (Access::Event, _) => Err(Obstacle::ReadsEvent),
-                (Access::LeftRunning, _) => Err(Obstacle::LeavesProcess),
-                (Access::Untraceable, _) => Err(Obstacle::Untraceable),
-                (Access::Searched, Some(tracked)) if !may_have_unknown_actions => {
-                    tracked.add_search_of_known_action(&listing);
-                    Ok(())
-                }
-                (_, Some(tracked)) => tracked.add_access(access, path, &listing).and_then(|()| {
-                    let is_new_script =
-                        access == Access::Read && tracked.has_file(path, &listing) && scanned.insert(path);
-                    if is_new_script { run_variables::check(&files, path, &token_variables) } else { Ok(()) }
-                }),
-                (_, None) => Ok(()),
-            };
-            added?;
-        }
         if let Some(tracked) = &mut tracked {
             hashed.iter().for_each(|patterns| tracked.add_hash(patterns, &listing));
         }
-        Ok(tracked)
+        let circumstances = Circumstances {
+            are_actions: &are_actions,
+            is_stated,
+            token_variables: &token_variables,
+            services: SocketAddr::from((Ipv4Addr::LOCALHOST, SERVICES_PORT)),
+            listing: &listing,
+        };
+        let evidence = evidence::examine(&bytes, tracked, &circumstances)?;
+        left_files::check(&files, &evidence)?;
+        Ok(evidence)
     };
     blocking(move || Ok(read())).await?
 }

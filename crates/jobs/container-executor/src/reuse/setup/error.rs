@@ -3,8 +3,9 @@
 use std::io;
 
 use replication::IndexError;
-use workflow::setup::NoSetup;
+use workflow::setup::{LockFile, NoSetup};
 
+use super::resolutions::{Outdated, RecordError};
 use attempt::inputs::listing::ListingError;
 use shortcuts::setup::error::{Difference, Obstacle};
 use shortcuts::{ChangedFiles, MissingRight};
@@ -33,6 +34,10 @@ pub(crate) enum NoSnapshot {
     Volumes,
     #[error("the job's id is too long")]
     IdTooLong,
+    #[error("step {} has no lock file. To reuse it, commit {file}", step + 1)]
+    NoLockFile { step: usize, file: LockFile },
+    #[error(transparent)]
+    Outdated(#[from] Outdated),
     #[error("there is no snapshot yet")]
     NotBuilt,
     #[error("the snapshot was built by another release of Troupe")]
@@ -58,6 +63,8 @@ pub(crate) enum NoSnapshot {
 pub(crate) enum BuildError {
     #[error(transparent)]
     Obstacle(#[from] Obstacle),
+    #[error(transparent)]
+    Resolutions(#[from] RecordError),
     #[error("its repository is gone")]
     RepositoryGone,
     #[error("its run is gone")]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::JobView;
 use domain::{CacheEntry, JobId, Material, MaterialKind, RepoId, RunId, SnapshotKey, Timestamp};
-use git::Listing;
+use git::{Listing, TrackedKind};
 use job_context::contexts;
 use storage::caches::CacheAccess;
 use tokio::sync::OnceCell;
@@ -14,7 +14,7 @@ use traced::blocking;
 use workflow::setup::Setup;
 
 use super::error::{NoSnapshot, SnapshotError};
-use super::files;
+use super::{files, resolutions};
 use crate::ContainerExecutor;
 use crate::machine::ContainerMachine;
 use attempt::attempt_state::RunningAttempt;
@@ -87,6 +87,8 @@ pub(super) async fn find(
     let image_id = image_id(executor, running).await?;
     let lookup =
         Lookup { machine, running, state, access: &access, setup, image_id, listing: OnceCell::new() };
+    lookup.check_lock_files().await?;
+
     let mut first_miss = None;
     for entry in entries.iter().filter(|entry| entry.version == CacheEntry::SNAPSHOT_MANIFEST) {
         let is_its_files =
@@ -106,7 +108,7 @@ struct Lookup<'a> {
     access: &'a CacheAccess,
     setup: &'a Setup,
     image_id: String,
-    /// The job's commit and its files. Read for the first snapshot that needs them.
+    /// The job's commit and its files. Read when they are first needed.
     listing: OnceCell<(String, Listing)>,
 }
 
@@ -120,8 +122,7 @@ impl Lookup<'_> {
         let manifest =
             read_manifest(node, entry).await.map_err(|error| NoSnapshot::Unusable(error.into()))?;
         let manifest = manifest.ok_or(NoSnapshot::OtherRelease)?;
-        // Only a warm-up has no number. An action may have restored a cache of another warm-up into its snapshot, so the
-        // rule for those caches applies.
+        // Only a warm-up has no number.
         if manifest.run_number == 0 && !inputs.event.takes_warm_ups() {
             return Err(NoSnapshot::NotBuilt);
         }
@@ -141,12 +142,14 @@ impl Lookup<'_> {
             checkout.extend(outputs.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
         self.check_steps(&manifest, &checkout)?;
+        self.check_caches(&manifest)?;
         let (files, key) = files
             .filter(|files| files.blob() == manifest.files)
             .zip(entry.snapshot_key())
             .ok_or(NoSnapshot::Unusable(SnapshotError::FilesGone))?;
         let is_aged = age >= node.options.snapshot_lifetime / 2;
         let created_at = entry.created_at;
+        let fresh_image = self.check_resolutions(&manifest).await?;
         // A builder only asks whether the snapshot fits, and never starts from it.
         if inputs.is_builder {
             return Ok(Hit {
@@ -164,6 +167,7 @@ impl Lookup<'_> {
             cache_lookup::record_use(node, repo, files)
         );
         let image = image.map_err(NoSnapshot::Unusable)?;
+        let image = fresh_image.unwrap_or(image);
         node.record(
             self.running.task.attempt,
             Material::hashed(MaterialKind::Snapshot, "set-up", &files.digest),
@@ -171,6 +175,43 @@ impl Lookup<'_> {
         .await
         .map_err(SnapshotError::Io)?;
         Ok(Hit { builder: key.builder, manifest, image, created_at, is_aged })
+    }
+
+    /// Fails if no snapshot of this commit could be stored, so that none is built.
+    async fn check_lock_files(&self) -> Result<(), NoSnapshot> {
+        let RunningAttempt { node, inputs, .. } = self.running;
+        for &(step, file) in &self.setup.lock_files {
+            let (_, listing) = self.listing.get_or_try_init(|| list_commit(node, inputs)).await?;
+            // The files of a submodule are not listed.
+            if !listing.iter().any(|(path, (kind, _))| file.matches(path) || *kind == TrackedKind::Submodule)
+            {
+                return Err(NoSnapshot::NoLockFile { step, file });
+            }
+        }
+        Ok(())
+    }
+
+    /// A cache that somebody has removed must not live on in a snapshot.
+    fn check_caches(&self, manifest: &Manifest) -> Result<(), Difference> {
+        if manifest.caches.is_empty() {
+            return Ok(());
+        }
+        let restorable = self.access.restorable(self.state);
+        let exists = |digest: &String| restorable.iter().any(|entry| hex::encode(entry.digest) == *digest);
+        if manifest.caches.iter().all(exists) { Ok(()) } else { Err(Difference::CacheGone) }
+    }
+
+    /// Returns an image that replaces the snapshot's, if the package managers have left one.
+    async fn check_resolutions(&self, manifest: &Manifest) -> Result<Option<String>, NoSnapshot> {
+        if manifest.resolutions.is_empty() {
+            return Ok(None);
+        }
+        let executor = &*self.machine.executor;
+        let image =
+            files::ensure_image(executor, manifest.files, manifest.layer_offset, &self.image_id).await;
+        let image = image.map_err(NoSnapshot::Unusable)?;
+        let _pinned = executor.pinned_images.pin(&image);
+        Ok(Box::pin(resolutions::check(self.machine, self.running, &image, &manifest.resolutions)).await?)
     }
 
     fn check_steps(&self, manifest: &Manifest, checkout: &[(String, String)]) -> Result<(), Difference> {

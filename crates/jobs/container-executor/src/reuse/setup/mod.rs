@@ -4,6 +4,7 @@ pub(super) mod build;
 mod error;
 pub(crate) mod files;
 mod lookup;
+mod resolutions;
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ use lookup::{Hit, find, snapshot_key};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(300);
 /// A set-up whose snapshot has failed probably fails again, so it is not tried after every push.
 const RETRY_MILLIS: u64 = 3600 * 1000;
-const MAX_REASON_CHARS: usize = 300;
+const MAX_REASON_CHARS: usize = 500;
 
 /// Another run builds the snapshot, if the job's report asks for that.
 pub(super) struct Snapshot<'a> {
@@ -60,6 +61,11 @@ impl<'a> Snapshot<'a> {
         let setup = self.running.inputs.setup.as_ref().map_err(Clone::clone)?;
         check_container(self.machine, self.running, &self.running.node.replica.view())?;
         Ok(setup)
+    }
+
+    /// Describes the install at which the set-up ends, because nothing fixes it.
+    fn floating_install(&self) -> Option<String> {
+        Some(self.running.inputs.setup.as_ref().ok()?.floating_install()?.to_string())
     }
 
     async fn record(
@@ -108,7 +114,9 @@ impl Shortcut for Snapshot<'_> {
         let renewal = builder_id(&state, job).filter(|_| is_renewed).into();
         let reuse = Reuse::Hit { builder: hit.builder, run_number, renewal };
         self.record(reuse, millis, Some(recording)).await.map_err(Miss::Fatal)?;
-        Ok(None)
+
+        let floating = self.floating_install().map(|install| self.running.log.masked(&install));
+        Ok(floating.map(|install| format!("only a part of the set-up is reused: {install}")))
     }
 
     async fn do_without(&mut self, miss: Miss<NoSnapshot>) -> Result<Option<String>, AttemptError> {
@@ -116,6 +124,7 @@ impl Shortcut for Snapshot<'_> {
         let job = self.running.task.attempt.job;
         let (why, builder) = match (self.setup(), &miss) {
             (Err(obstacle), _) => (obstacle.to_string(), None),
+            (Ok(_), Miss::Unfit(NoSnapshot::NoLockFile { .. })) => (miss.to_string(), None),
             (Ok(_), Miss::Denied(Denial::FreshRerun)) => (miss.to_string(), builder_id(&state, job)),
             (Ok(_), Miss::Denied(Denial::CacheMode) | Miss::Unfit(_)) => {
                 plan_next_snapshot(self.running, &state, &miss)
@@ -123,6 +132,10 @@ impl Shortcut for Snapshot<'_> {
             (Ok(_), _) => (miss.to_string(), None),
         };
 
+        let why = match self.floating_install() {
+            Some(install) => format!("{why}; {install}"),
+            None => why,
+        };
         let why: String = self.running.log.masked(&why).chars().take(MAX_REASON_CHARS).collect();
         let line = format!("the set-up is not reused: {}", why.escape_debug());
         self.record(Reuse::Miss { why, builder }, 0, None).await?;
@@ -172,6 +185,7 @@ async fn check_builder(machine: &ContainerMachine, running: &RunningAttempt) -> 
         Ok(Ok(hit)) if !hit.is_aged && asked_at.is_none_or(|at| at < hit.created_at) => {
             Err(AttemptError::AlreadyWarm)
         }
+        Ok(Err(miss @ NoSnapshot::NoLockFile { .. })) => Err(AttemptError::job(miss)),
         _ => Ok(()),
     }
 }

@@ -1,0 +1,33 @@
+//! What only the files of a set-up's workspace show.
+
+use serde_json::{Value, json};
+use shortcuts::setup::left_files::lost_optional_package;
+
+#[test]
+fn optional_package_is_lost_only_if_it_fits_the_platform() {
+    let optional = json!({ "mac": "1", "glibc": "1", "musl": "1", "any": "1" });
+    let lock = json!({ "packages": {
+        "": {},
+        "node_modules/tool": { "optionalDependencies": optional },
+        "node_modules/mac": { "os": ["darwin"] },
+        "node_modules/glibc": { "os": ["linux"], "libc": ["glibc"] },
+        "node_modules/musl": { "os": "linux", "libc": ["musl"] },
+        "node_modules/tool/node_modules/any": { "os": ["!win32"] },
+    }});
+
+    for (names, lost) in [
+        ("", None),
+        ("tool glibc tool/node_modules/any", None),
+        ("tool glibc", Some("node_modules/tool/node_modules/any")),
+        ("tool tool/node_modules/any", Some("node_modules/glibc")),
+    ] {
+        let packages: Value =
+            names.split_whitespace().map(|name| (format!("node_modules/{name}"), json!({}))).collect();
+        let installed = json!({ "packages": packages });
+        assert_eq!(
+            lost_optional_package(&lock.to_string(), &installed.to_string()).as_deref(),
+            lost,
+            "{names}"
+        );
+    }
+}
