@@ -51,6 +51,9 @@ pub trait ContainerFeatures: Send + Sync {
 
     /// Lets the compilers that a script runs use the build cache.
     fn connect_compilers(&self, command: &mut Command);
+
+    /// Gives the package managers that a script or an action runs what earlier jobs have downloaded.
+    fn restore_downloads(&self, run: &Run, command: &Command);
 }
 
 /// What the loop over the orders remembers from one order to the next.

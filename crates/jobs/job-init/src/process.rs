@@ -58,6 +58,9 @@ impl Job {
         let spawned = command.and_then(|mut command| {
             set_environment(&mut command, run, path, &self.variables);
             command.current_dir(&folder).envs(files.into_iter().flat_map(|files| files.variables(&run.env)));
+            if let Some(container) = &self.container {
+                container.restore_downloads(run, &command);
+            }
             // Actions are left out: some put their variables into the keys of caches, or pass them on to containers.
             if let Some(container) = self.container.as_ref().filter(|_| !run.script.is_empty()) {
                 container.connect_compilers(&mut command);
