@@ -1,14 +1,15 @@
-//! Builds go on while the servers of actions and of Node.js are down.
+//! Builds go on while the servers of actions and of Node.js are down, and what ships waits for them.
 
 use std::os::unix::fs::PermissionsExt as _;
 
 use fixtures::PrivateGit;
 use node::config::Role;
 use node::server::RunningNode as _;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::project_support::assert_has;
 use crate::setup_support::MAIN;
+use crate::support::{SECRET, sign};
 use crate::trust_support::{FILE, Team};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,5 +45,81 @@ async fn yesterdays_workflow_passes_on_a_new_worker_and_says_which_commit_it_too
     team.git.commit(FILE, &format!("{workflow}\n")).unwrap();
     assert_has(&team.push(MAIN).await.run["error"].to_string(), &["policy"]);
     worker.stop().await;
+    team.node.stop().await;
+}
+
+fn scanner(name: &str) -> String {
+    format!("runs: {{using: composite, steps: [{{shell: sh, run: echo the {name} scanner}}]}}")
+}
+
+/// Pushes a ref, and returns the API's path of its delivery and the delivery, once that waits.
+async fn waiting_push(team: &Team, git_ref: &str) -> (String, Value) {
+    let body = team.push_of(git_ref, "ann").to_string();
+    let id = git_ref.replace('/', "-");
+    let answer = team.node.hook("team/demo", &body, &id, "push", Some(&sign(SECRET, &body))).await;
+    let answer: Value = answer.json().await.unwrap();
+
+    let path = format!("/v1/deliveries/{}", answer["delivery"].as_str().unwrap());
+    let waits = |seen: &Value| seen["state"] == "pending" && seen["reason"] != "";
+    let delivery = team.node.get_until(&path, "waits", waits).await;
+    (path, delivery)
+}
+
+/// Returns the log of each run of a delivery, in the order of their starts.
+async fn logs_of(team: &Team, delivery: &Value) -> Vec<String> {
+    let mut logs = Vec::new();
+    for run in delivery["runs"].as_array().unwrap() {
+        logs.push(team.ended(run.as_str().unwrap()).await.logs.concat());
+    }
+    logs
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tags_and_deployments_wait_for_the_server_and_hold_up_nothing_else() {
+    let actions = PrivateGit::named("tools/scan", "", "", "").unwrap();
+    let outer = "runs: {using: composite, steps: [uses: tools/scan@main]}";
+    actions.commit("outer/action.yml", outer).unwrap();
+    let withdrawn = actions.commit("action.yml", &scanner("withdrawn")).unwrap();
+    let source = actions.url().replace("/tools/scan", "");
+    let server = source.trim_start_matches("http://");
+
+    let workflow = |keys: &str, uses: &str| {
+        format!("on: push\njobs: {{ a: {{ runs-on: linux, {keys} steps: [uses: {uses}] }} }}")
+    };
+    let ci = workflow("", "tools/scan@main");
+    let team = Team::start(&ci, |config| config.actions.source = source.clone()).await;
+    team.push(MAIN).await.says(0, "the withdrawn scanner");
+
+    // The outer action is pinned, but the one within it is not.
+    let nested = workflow("environment: production,", &format!("tools/scan/outer@{withdrawn}"));
+    let pinned = workflow("environment: staging,", &format!("tools/scan@{withdrawn}"));
+    team.git.commit(".github/workflows/nested.yml", &nested).unwrap();
+    let commit = team.git.commit(".github/workflows/pinned.yml", &pinned).unwrap();
+    team.in_git(&["tag", "v2.0.0"]);
+    actions.commit("action.yml", &scanner("mended")).unwrap();
+    actions.set_down(true);
+
+    let mut waiting = Vec::new();
+    for (git_ref, early_runs) in [(MAIN, 2), ("refs/tags/v2.0.0", 1)] {
+        let (path, delivery) = waiting_push(&team, git_ref).await;
+        assert_has(delivery["reason"].as_str().unwrap(), &["waiting for", server]);
+        assert_eq!(delivery["runs"].as_array().unwrap().len(), early_runs, "{delivery}");
+        waiting.push((path, early_runs));
+    }
+    assert_has(&team.set("delivery list").await, &["waiting for", server]);
+
+    actions.set_down(false);
+    for (path, early_runs) in waiting {
+        let delivery = team.node.get_until(&path, "is expanded", |seen| seen["state"] == "expanded").await;
+        assert_eq!(delivery["commit"], commit);
+        let logs = logs_of(&team, &delivery).await;
+        assert_eq!(logs.len(), 3, "each workflow runs once: {delivery}");
+        for (index, log) in logs.iter().enumerate() {
+            assert_has(
+                log,
+                &[if index < early_runs { "the withdrawn scanner" } else { "the mended scanner" }],
+            );
+        }
+    }
     team.node.stop().await;
 }

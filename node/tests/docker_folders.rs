@@ -182,6 +182,34 @@ async fn volume_can_be_mounted_at_the_path_workspace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn hosted_label_gets_empty_volumes_unless_the_repository_keeps_them() {
+    let ci = "on: push
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    container: { image: 'troupe/busybox:local', volumes: ['data:/data', 'both:/one', 'both:/two'] }
+    steps: [run: 'echo has $(ls /data) and $(ls /two) .; touch /data/table /one/file; test -f /two/file']";
+    let project = Project::start(ci, |config| config.node.labels = vec!["ubuntu-latest".to_owned()]).await;
+    let push = async |change: &str| {
+        project.commit("change", change);
+        project.push().await
+    };
+
+    push("1").await.says(0, "volume data is empty and ends with the job").says(0, "--keep-volumes true");
+    assert_eq!(line(&push("2").await, "has"), "and .");
+    let is_gone = async || project.docker("volume ls -q").iter().all(|name| !name.ends_with("-both"));
+    crate::setup_support::until("the shared volumes are removed", is_gone).await;
+
+    project.team.set("repo add team/demo --keep-volumes true").await;
+    let filled = push("3").await;
+    let rerun = project.team.set(&format!("run rerun {} --fresh", filled.run["id"].as_str().unwrap())).await;
+    let fresh = project.team.ended(rerun.trim()).await;
+    assert_eq!(line(fresh.says(0, "this rerun is fresh"), "has"), "and .");
+    assert_eq!(line(&push("4").await, "has"), "table and file .");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn snapshot_keeps_a_folder_named_workspace() {
     let steps = "
       - uses: actions/checkout@v4

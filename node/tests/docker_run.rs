@@ -348,7 +348,7 @@ async fn an_interrupt_leaves_a_slow_cleanup_to_the_next_run() {
 fn the_next_run_removes_what_a_killed_run_left() {
     const NEXT: &str = ".github/workflows/next.yml";
     let killed = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    services:\n      \
-                  beside: {image: 'troupe/busybox:local', options: --entrypoint yes, volumes: ['data:/data']}\n    \
+                  beside: {image: 'troupe/busybox:local', options: --entrypoint yes, volumes: ['data:/a', 'data:/b']}\n    \
                   steps: [{run: echo begun; sleep 600}]\n";
     let next = "on: push\njobs:\n  b:\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
     let there = Checkout::of(&[(FILE, killed), (NEXT, next)]);

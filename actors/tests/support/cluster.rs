@@ -358,6 +358,7 @@ impl Cluster {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
+            awaited_server: None.into(),
         }));
     }
 

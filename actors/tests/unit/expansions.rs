@@ -27,6 +27,7 @@ fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
         state,
         accepted: accepted.into(),
         may_repeat: false.into(),
+        action_wait: None.into(),
         by: None.into(),
     }
 }

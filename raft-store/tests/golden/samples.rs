@@ -254,6 +254,7 @@ fn first_commands() -> Result<Vec<Command>> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
+            awaited_server: None.into(),
         }),
         Command::from(state_machine::DeferDelivery {
             delivery: DeliveryId(1),
@@ -286,6 +287,9 @@ fn first_commands() -> Result<Vec<Command>> {
             cause: domain::MarkCause::Words,
             at: Timestamp(1),
         })),
+        Command::from(state_machine::DisplaceHiddenWork {
+            displacements: vec![state_machine::Displacement { hidden: ATTEMPT.job, by: ATTEMPT.job }],
+        }),
         Command::from(state_machine::AbandonAttempts {
             node: NodeId(1),
             attempts: vec![(ATTEMPT, Fence(1))],

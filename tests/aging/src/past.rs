@@ -250,6 +250,7 @@ impl Past {
             numbers_from: None,
             merge: None.into(),
             verified: verified.into(),
+            awaited_server: None.into(),
         })?;
         Ok(ids)
     }

@@ -479,3 +479,30 @@ fn replaced_failure_of_a_follower_stays_replaced_when_its_cause_is_deleted() {
     cluster.done(DeleteRun { run: RunId(1) });
     assert_eq!(cluster.state.commit_status(RunId(4), None).unwrap().result, Succeeded);
 }
+
+#[test]
+fn workflow_that_waits_for_an_action_keeps_its_commit_pending_and_names_the_server() {
+    let mut cluster = with_statuses();
+    let delivery = cluster.accept(1, push("b", "c"));
+    let assigned = cluster.assign(delivery);
+    let partly = |runs| {
+        let Command::ExpandDelivery(usual) = expanded(assigned, runs, None, None) else { unreachable!() };
+        state_machine::ExpandDelivery { awaited_server: Some(Arc::from("git.example")).into(), ..usual }
+    };
+
+    cluster.done(partly(ci(1)));
+    let verdict = cluster.state.verdict(REPO, "c");
+    assert_eq!(verdict.gaps, [VerdictGap::Expanding]);
+    assert_eq!(
+        verdict.describe_gap(VerdictGap::Expanding),
+        "waiting for git.example, the server of an action"
+    );
+    assert!(cluster.state.runs_with_pending_work().contains(&RunId(1)));
+    let again = cluster.reply(Command::from(partly(ci(2))));
+    assert!(matches!(again, domain::Reply::Refused(domain::Refusal::AlreadyDone { .. })), "{again:?}");
+
+    cluster.done(CancelDelivery { delivery, sender: "ann".to_owned() });
+    let ended = cluster.state.deliveries.get(&delivery).expect("it has a run");
+    assert!(matches!(&ended.state, domain::DeliveryState::Expanded { runs, .. } if **runs == [RunId(1)]));
+    assert_eq!(cluster.state.verdict(REPO, "c").gaps, [VerdictGap::Cancelled]);
+}

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, CacheEntry, Delivery, DeliveryId, Fence, JobId, MoveFinding, NewRun, Outcome, RunId,
-    TrustLevel, VerifiedFacts,
+    AttemptId, Delivery, DeliveryId, Fence, JobId, MoveFinding, NewRun, Outcome, RunId, TrustLevel,
+    VerifiedFacts,
 };
 use state_machine::{
     AssignExpansion, AttemptReport, CancelRun, ExpandDelivery, ForgetRuns, Place, Placement, Progress,
@@ -59,11 +59,12 @@ impl World {
             verified: Some(Arc::new(verified)).into(),
             finding: MoveFinding::Filtered.into(),
             summary: None.into(),
+            awaited_server: None.into(),
         });
         run
     }
 
-    /// Saves a cache that the runs of `main` must not restore, and fails, which must not turn `main` red.
+    /// Tries to save a cache that no run must restore, and fails, which must not turn `main` red.
     fn fail_warm_up(&mut self, job: JobId) {
         let node = NODES[0];
         if !self.apply(None, Place { placements: vec![Placement { job, number: 1, node }] }) {
@@ -72,10 +73,6 @@ impl World {
         }
         let attempt = AttemptId { job, number: 1 };
         let caches = CacheAccess::new(&self.state, REPO, &self.state.runs.get(&job.run).unwrap().event, None);
-        let layers = caches.entry(attempt.to_string(), CacheEntry::LAYERS, self.new_blob(), node);
-        self.must(PutCache { repo: REPO, entry: layers, max_bytes: 1 << 20 });
-        self.model.trust.caches.insert(attempt.to_string(), true);
-
         if caches.check_save_under_own_key(&self.state, attempt).is_ok() {
             let key = format!("own key of {attempt}");
             let entry = caches.entry(key.clone(), [1; 32], self.new_blob(), node);

@@ -38,7 +38,32 @@ impl Mirrors {
         repository: &ActionRepository,
         git_ref: &str,
     ) -> Result<ResolvedRef, Error> {
-        let found = self.look_up_action(repository, git_ref, ["tags", "heads"]).await?;
+        let found = self.ask_for_action(repository, git_ref).await?;
+        self.fetch_found_action(repository, git_ref, found).await
+    }
+
+    /// The first half of [`Mirrors::resolve_action`]: asks the server what a ref names.
+    ///
+    /// # Errors
+    /// Fails in the same cases.
+    pub async fn ask_for_action(
+        &self,
+        repository: &ActionRepository,
+        git_ref: &str,
+    ) -> Result<ResolvedRef, Error> {
+        self.look_up_action(repository, git_ref, ["tags", "heads"]).await
+    }
+
+    /// The second half of [`Mirrors::resolve_action`]: fetches what the server has named.
+    ///
+    /// # Errors
+    /// Fails in the same cases.
+    pub async fn fetch_found_action(
+        &self,
+        repository: &ActionRepository,
+        git_ref: &str,
+        found: ResolvedRef,
+    ) -> Result<ResolvedRef, Error> {
         let fetched = self.run_operation(|| self.ensure_action_commit(repository, &found.commit)).await;
         let (_, commit) = fetched.map_err(|error| add_context(error, repository, git_ref))?;
         Ok(ResolvedRef { commit, ..found })

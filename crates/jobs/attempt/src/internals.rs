@@ -38,7 +38,7 @@ pub mod input_errors {
 }
 
 pub mod job_containers {
-    pub use crate::inputs::containers::JobContainers;
+    pub use crate::inputs::containers::{JobContainers, VolumeOwner};
 }
 
 pub mod log_pump {

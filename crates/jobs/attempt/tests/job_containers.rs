@@ -1,7 +1,7 @@
 //! Reading a job's container and services.
 
 use attempt::internals::input_errors::InputsError;
-use attempt::internals::job_containers::JobContainers;
+use attempt::internals::job_containers::{JobContainers, VolumeOwner};
 use attempt::internals::size::JobSize;
 use attempt::internals::workspace::Workspace;
 use domain::{Container, RepoId, Resources, Service, VolumeScope, VolumeSet};
@@ -30,22 +30,25 @@ fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), Inpu
         ..Container::default()
     };
     let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
-    let found = JobContainers::new(
-        &own,
-        &services,
-        SIZE,
-        &workspace,
-        Some((RepoId(1), VolumeSet { scope: VolumeScope::Branches, generation: 0 })),
-        false,
-    )?;
+    let job = domain::JobId { run: domain::RunId(1), index: 0 };
+    let attempt = domain::AttemptId { job, number: 1 };
+    let set = VolumeSet { scope: VolumeScope::Branches, generation: 0 };
+    let owner = VolumeOwner { repo: RepoId(1), attempt, set, is_fresh: false };
+    let found = JobContainers::new(&own, &services, SIZE, &workspace, Some(owner), false)?;
     assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
     assert_eq!(found.resources.memory_mib, 100, "a service takes only what it uses");
     assert_eq!((found.extras.volumes.len(), found.credentials.is_some()), (1, true));
     let sharing =
         [Service { name: "db".to_owned(), container: Container { image: "x".to_owned(), ..own.clone() } }];
-    let of_fork =
-        JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeSet::OF_JOB)), false);
-    assert!(of_fork.is_err_and(|error| error.to_string().contains("cannot share a volume")));
+    let names = |owner| {
+        let found = JobContainers::new(&own, &sharing, SIZE, &workspace, Some(owner), false).expect("valid");
+        [&found.extras, &found.services[0].extras].map(|one| one.volumes[0].name.clone().expect("a name").1)
+    };
+    assert_eq!(names(owner), ["data", "data"]);
+    let of_attempt = format!("troupe.job.{job}.1-data");
+    for owner in [VolumeOwner { is_fresh: true, ..owner }, VolumeOwner { set: VolumeSet::OF_JOB, ..owner }] {
+        assert_eq!(names(owner), [of_attempt.as_str(); 2]);
+    }
     let bad = |service: Service| {
         JobContainers::new(&Container::default(), &[service], SIZE, &workspace, None, false)
             .err()

@@ -102,6 +102,14 @@ impl ContainerExecutor {
                 Ok(()) => {}
             }
         }
+
+        // A volume that is left goes when the node needs its space.
+        if which(&ContainerRole::Job)
+            && let Some(sidecars) = self.engine.sidecars()
+            && let Err(error) = sidecars.remove_volumes_of(attempt).await
+        {
+            tracing::warn!(%attempt, %error, "cannot remove the volumes that an attempt's containers have shared");
+        }
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The volumes that a container may mount.
 
-use domain::{RepoId, VolumeScope, VolumeSet};
+use domain::{AttemptId, RepoId, VolumeScope, VolumeSet};
 
 use super::NotAllowed;
 
@@ -48,6 +48,19 @@ impl Volume {
         };
         let name = self.name.zip(prefix).map(|((repo, name), prefix)| (repo, prefix + &name));
         Self { name, ..self }
+    }
+
+    /// Renames the volume so that only the containers of `attempt` find it.
+    #[must_use]
+    pub fn shared_within(self, attempt: AttemptId) -> Self {
+        let name = self.name.map(|(repo, name)| (repo, Self::prefix_within(attempt) + &name));
+        Self { name, ..self }
+    }
+
+    /// Returns how the names of [`Self::shared_within`] begin.
+    #[must_use]
+    pub fn prefix_within(attempt: AttemptId) -> String {
+        format!("{RESERVED_VOLUME_PREFIX}job.{}.{}-", attempt.job, attempt.number)
     }
 
     /// Returns the set for which [`Self::scoped_to`] gives this name. None for a volume of the node, such as a tool cache.

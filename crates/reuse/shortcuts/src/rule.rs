@@ -68,21 +68,6 @@ pub enum Denial {
     Slower(crate::payoff::Loss),
 }
 
-/// By these events, workflows may release, deploy, or find out what has changed outside.
-fn runs_fresh(event: EventKind) -> bool {
-    matches!(
-        event,
-        EventKind::Release
-            | EventKind::Deployment
-            | EventKind::Schedule
-            | EventKind::RegistryPackage
-            | EventKind::DeploymentStatus
-            | EventKind::WorkflowDispatch
-            | EventKind::RepositoryDispatch
-            | EventKind::WorkflowRun
-    )
-}
-
 /// All that the rule knows of a job.
 #[derive(Debug, Clone)]
 pub struct Situation {
@@ -137,7 +122,7 @@ impl Situation {
         Err(match terms.basis {
             _ if terms.can_be_turned_off && !self.has_reuse_on => Denial::TurnedOff,
             _ if self.is_side_run => Denial::SideRun,
-            _ if runs_fresh(event.kind) => Denial::Event(event.kind),
+            _ if event.kind.runs_fresh() => Denial::Event(event.kind),
             _ if event.git_ref.starts_with("refs/tags/") => Denial::Tag,
             _ if self.has_environment => Denial::Environment,
             _ if event.trust() < terms.lowest_trust => Denial::Trust(event.trust()),

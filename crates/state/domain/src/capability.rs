@@ -183,6 +183,12 @@ capabilities! {
         RecordedDeployments,
         /// A run records that its cancel was forced.
         ForcedCancels,
+        /// A delivery starts its other workflows while some wait for the server of an action.
+        ActionWaits,
+        /// Jobs with GitHub's hosted labels get empty named volumes.
+        EmptyVolumes,
+        /// Hidden work runs only set-ups, and gives way to every other job. Forks get warm-ups with their own rights.
+        HiddenWork,
     }
 }
 

@@ -309,6 +309,7 @@ pub fn expanded(
         numbers_from,
         merge: None.into(),
         verified: None.into(),
+        awaited_server: None.into(),
     })
 }
 

@@ -88,7 +88,7 @@ fn describe_gap(verdict: &CommitVerdict, gap: &VerdictGap) -> String {
     if concerns_pull_request && verdict.gaps.contains(&missing_push) {
         missing_push.to_string()
     } else {
-        gap.to_string()
+        verdict.describe_gap(*gap)
     }
 }
 

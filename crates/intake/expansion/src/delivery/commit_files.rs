@@ -13,6 +13,7 @@ use workflow::{Remote, local_directory};
 
 use super::failure::ExpansionError;
 use super::filter_range::{FilterRange, FilterRanges};
+use super::outages::Outage;
 use super::pins::ActionPins;
 use crate::isolation::tasks::{Repository, WorkflowFiles};
 
@@ -72,6 +73,10 @@ impl CommitFiles {
     /// Returns the temporary error, if any, that kept an action or a file from being read.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.pins.transient_error()
+    }
+
+    pub(super) fn take_outages(&self) -> Vec<Outage> {
+        self.pins.take_outages()
     }
 
     pub(super) fn outage_warning(&self, uses: &str) -> Option<String> {

@@ -8,7 +8,7 @@ use raft_store::replica::{ProposeError, SharedReplica};
 use state_machine::Command;
 use tracing::{Instrument, error_span};
 
-use super::commands::{expansion_command, failure_command, single_run_fallback};
+use super::commands::{Expansion, expansion_command, failure_command, single_run_fallback};
 use super::failure::{self, ExpansionError, failed_run};
 use super::reader;
 use super::retry::retry_delay;
@@ -56,12 +56,19 @@ async fn propose_runs(
     read: &Result<ExpansionInputs, ExpansionError>,
     name: Option<&str>,
 ) {
+    // Set once the workflows that need not wait have started.
+    let mut wait = None;
     for _ in 0..MAX_TRIES {
-        let command = match expansion_command(id, fence, read, &state, delivery.repo).await.or_else(|error| {
+        let expansion = match wait.take() {
+            Some(error) => Err(error),
+            None => Box::pin(expansion_command(id, fence, read, &state, delivery)).await,
+        };
+        let Expansion { command, remainder } = match expansion.or_else(|error| {
             let now = replica.state().without_jumps(delivery.accepted_at, now(replica));
             failure_command(error, id, fence, delivery, now)
+                .map(|command| Expansion { command, remainder: None })
         }) {
-            Ok(command) => command,
+            Ok(expansion) => expansion,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
         };
         let run_ids: Vec<_> = match &command {
@@ -70,7 +77,7 @@ async fn propose_runs(
         };
         let build_fallback = single_run_fallback(&command);
         match replica.propose(command).await {
-            // `AlreadyDone` means that another run has the same numeric id.
+            // `AlreadyDone` means that another run has the same numeric id, or that a workflow has started meanwhile.
             Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
                 if let Err(error) = replica.current().await {
                     tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
@@ -85,6 +92,10 @@ async fn propose_runs(
                 let runs = run_ids.len();
                 let run_ids = run_ids.join(",");
                 tracing::info!(delivery = %id, repo = name, runs, run_ids, "expanded a delivery");
+                if remainder.is_some() {
+                    wait = remainder;
+                    continue;
+                }
             }
             // The command is too large, so retrying cannot help. Propose a single failed run instead.
             Err(error @ ProposeError::TooLarge { .. }) => {

@@ -1,10 +1,11 @@
 //! Resolves the refs of published actions to commits, and reads their files. The methods block, so call them
 //! only from blocking threads.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use domain::{ActionSource, MaterialKind, Materials};
+use domain::{ActionSource, MaterialKind, Materials, Timestamp};
 use egress::Refused;
 use git::{ActionRepository, CloneUrl, Error, KeptRef, Mirrors, ResolvedRef};
 use parking_lot::Mutex;
@@ -13,7 +14,13 @@ use workflow::Remote;
 use workflow::model::PinResult;
 
 use super::failure::ExpansionError;
+use super::outages::Outage;
 use crate::published::ActionRules;
+
+/// How long a commit may stand in for its ref after the server has last confirmed it.
+const MAX_CONFIRMATION_AGE_MILLIS: u64 = 24 * 3600 * 1000;
+/// A server that takes this long to fail is silent. A quick failure may concern a single repository.
+const SILENCE: Duration = Duration::from_secs(10);
 
 pub struct ActionPins {
     mirrors: Mirrors,
@@ -33,13 +40,16 @@ pub struct ActionPins {
     runtime: Handle,
 }
 
+#[derive(Default)]
 struct Fallback {
     /// False for a fork, which must not choose what the cluster stores.
     keeps_copies: bool,
-    /// The servers that have not answered. They are not asked again about refs that have a copy.
-    outages: Mutex<HashSet<String>>,
-    /// The warning for each `REPOSITORY@REF` that came from a copy.
-    warnings: Mutex<HashMap<String, String>>,
+    /// The errors of the silent servers. This try does not ask them again, because each ref would take as long.
+    silent_servers: Mutex<HashMap<String, String>>,
+    /// By `REPOSITORY@REF`.
+    outages: Mutex<HashMap<String, Outage>>,
+    /// The keys of `outages` that were asked for since [`ActionPins::take_outages`].
+    met: Mutex<BTreeSet<String>>,
 }
 
 impl ActionPins {
@@ -65,24 +75,34 @@ impl ActionPins {
         Self { pinned, ..self }
     }
 
-    /// Lets a ref name its last known commit while its server is down. The caller must show [`Self::outage_warning`].
+    /// Lets a ref name a lately confirmed commit while its server is down. The caller must hold back the runs that may not
+    /// use it, by [`Self::take_outages`], and show [`Self::outage_warning`] on the others.
     pub(super) fn with_fallback(self, keeps_copies: bool) -> Self {
-        let fallback = Fallback { keeps_copies, outages: Mutex::default(), warnings: Mutex::default() };
-        Self { fallback: Some(fallback), ..self }
+        Self { fallback: Some(Fallback { keeps_copies, ..Fallback::default() }), ..self }
     }
 
     /// Returns a warning if `REPOSITORY@REF` was resolved without its server.
     pub(super) fn outage_warning(&self, uses: &str) -> Option<String> {
-        self.fallback.as_ref()?.warnings.lock().get(uses).cloned()
+        self.fallback.as_ref()?.outages.lock().get(uses)?.warning.clone()
+    }
+
+    /// Returns the outages that [`Self::pin`] has met since the last call.
+    pub(super) fn take_outages(&self) -> Vec<Outage> {
+        let Some(fallback) = &self.fallback else { return Vec::new() };
+        let met = std::mem::take(&mut *fallback.met.lock());
+        let outages = fallback.outages.lock();
+        met.iter().filter_map(|uses| outages.get(uses).cloned()).collect()
     }
 
     pub fn pin(&self, at: &Remote) -> PinResult {
-        let cache = self.cache.lock().get(&at.repository_at_ref()).cloned();
-        if let Some(cache) = cache {
-            return cache;
+        let uses = at.repository_at_ref();
+        let cached = self.cache.lock().get(&uses).cloned();
+        let found = cached.unwrap_or_else(|| self.look_up(at));
+        self.cache.lock().insert(uses.clone(), found.clone());
+
+        if let Some(fallback) = &self.fallback {
+            fallback.met.lock().insert(uses);
         }
-        let found = self.look_up(at);
-        self.cache.lock().insert(at.repository_at_ref(), found.clone());
         found
     }
 
@@ -108,8 +128,12 @@ impl ActionPins {
         };
         let pinned = self.pinned.find(MaterialKind::Action, &format!("{}@{}", at.repository, at.git_ref));
         let wanted = pinned.map_or(&at.git_ref, |action| &action.digest);
-        match self.runtime.block_on(self.resolve(at, &repository, wanted)) {
-            Ok(ResolvedRef { git_ref, commit }) => {
+        let resolved = match &self.fallback {
+            Some(fallback) => self.runtime.block_on(self.resolve(fallback, at, &repository, wanted)),
+            None => self.runtime.block_on(self.mirrors.resolve_action(&repository, wanted)).map(Some),
+        };
+        match resolved {
+            Ok(Some(ResolvedRef { git_ref, commit })) => {
                 self.full_refs.lock().insert(at.repository_at_ref(), git_ref);
                 PinResult::At(ActionSource {
                     repository: at.repository.clone(),
@@ -118,55 +142,66 @@ impl ActionPins {
                     commit,
                 })
             }
+            Ok(None) => PinResult::Unknown,
             Err(error) => PinResult::Refused(self.record_error(error)),
         }
     }
 
+    /// Returns None if the server is down and nothing stands in for it.
     async fn resolve(
         &self,
+        fallback: &Fallback,
         at: &Remote,
         repository: &ActionRepository,
         git_ref: &str,
-    ) -> Result<ResolvedRef, Error> {
-        let Some(fallback) = &self.fallback else {
-            return self.mirrors.resolve_action(repository, git_ref).await;
-        };
+    ) -> Result<Option<ResolvedRef>, Error> {
         let url = repository.url.redacted();
-        let server = url.split('/').nth(2).unwrap_or(&url);
+        let server = url.split('/').nth(2).filter(|host| !host.is_empty()).unwrap_or(&url);
+        let uses = at.repository_at_ref();
         // A commit's id needs no server.
-        let kept =
-            self.mirrors.last_known_action(repository, git_ref).filter(|_| !git::is_commit_id(git_ref));
-
-        let is_down = fallback.outages.lock().contains(server);
-        let kept = match kept {
-            Some(kept) if is_down => kept,
-            kept => match (self.mirrors.resolve_action(repository, git_ref).await, kept) {
-                (Ok(resolved), _) => {
-                    if fallback.keeps_copies
-                        && let Err(error) = self.mirrors.keep_action(repository, git_ref, &resolved).await
-                    {
-                        tracing::warn!(%error, url, "an action has no copy for times when its server is down");
-                    }
-                    return Ok(resolved);
-                }
-                (Err(error), Some(kept)) if error.is_outage() => {
-                    tracing::warn!(%error, url, "using the cluster's copies of the server's actions");
-                    kept
-                }
-                (Err(error), _) => return Err(error),
-            },
+        let is_pinned = git::is_commit_id(git_ref);
+        let stand_in = |error: String, kept: Option<KeptRef>| {
+            let kept = kept.filter(|kept| !is_pinned && is_recent(kept.confirmed_at, clock::now()));
+            let warning = kept.as_ref().map(|kept| outage_warning(server, &uses, kept));
+            tracing::warn!(error, url, has_copy = kept.is_some(), "the server of an action is down");
+            fallback
+                .outages
+                .lock()
+                .insert(uses.clone(), Outage { server: server.to_owned(), error, warning });
+            Ok(kept.map(|kept| kept.resolved))
         };
 
-        let uses = at.repository_at_ref();
-        let KeptRef { resolved, confirmed_at } = kept;
-        let date = common::text::rfc3339(confirmed_at.0);
-        let warning = format!(
-            "cannot reach {server}, so {uses} is the commit {:.12} that it named on {date:.10}",
-            resolved.commit
-        );
-        fallback.outages.lock().insert(server.to_owned());
-        fallback.warnings.lock().insert(uses, warning);
-        Ok(resolved)
+        let silence = fallback.silent_servers.lock().get(server).filter(|_| !is_pinned).cloned();
+        if let Some(error) = silence {
+            return stand_in(error, self.mirrors.last_known_action(repository, git_ref));
+        }
+
+        let asked_at = Instant::now();
+        let found = match self.mirrors.ask_for_action(repository, git_ref).await {
+            Ok(found) => found,
+            Err(error) if error.is_outage() => {
+                if asked_at.elapsed() >= SILENCE {
+                    fallback.silent_servers.lock().insert(server.to_owned(), error.to_string());
+                }
+                return stand_in(error.to_string(), self.mirrors.last_known_action(repository, git_ref));
+            }
+            // The server has answered that the repository is gone or blocked, which may pass.
+            Err(error @ Error::Failed { .. }) => return stand_in(error.to_string(), None),
+            Err(error) => return Err(error),
+        };
+
+        let resolved = match self.mirrors.fetch_found_action(repository, git_ref, found).await {
+            Ok(resolved) => resolved,
+            // The server has just named another commit than the remembered one.
+            Err(error) if error.is_outage() => return stand_in(error.to_string(), None),
+            Err(error) => return Err(error),
+        };
+        if fallback.keeps_copies
+            && let Err(error) = self.mirrors.keep_action(repository, git_ref, &resolved).await
+        {
+            tracing::warn!(%error, url, "an action has no copy for times when its server is down");
+        }
+        Ok(Some(resolved))
     }
 
     pub fn file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
@@ -206,5 +241,34 @@ impl ActionPins {
     /// Returns the first temporary error, if any. The caller must then discard the runs and retry later.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.transient_error.lock().clone()
+    }
+}
+
+fn is_recent(confirmed_at: Timestamp, now: Timestamp) -> bool {
+    // A time far in the future comes from a wrong clock, and proves nothing either.
+    now.0.abs_diff(confirmed_at.0) <= MAX_CONFIRMATION_AGE_MILLIS
+}
+
+fn outage_warning(server: &str, uses: &str, kept: &KeptRef) -> String {
+    let date = common::text::rfc3339(kept.confirmed_at.0);
+    format!(
+        "cannot reach {server}, so {uses} is the commit {:.12} that it named on {date:.10}",
+        kept.resolved.commit
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn confirmation_counts_for_a_day() {
+        const DAY: u64 = MAX_CONFIRMATION_AGE_MILLIS;
+        let now = Timestamp(100 * DAY);
+        for (confirmed_at, counts) in
+            [(100 * DAY, true), (99 * DAY, true), (99 * DAY - 1, false), (0, false), (102 * DAY, false)]
+        {
+            assert_eq!(is_recent(Timestamp(confirmed_at), now), counts, "{confirmed_at}");
+        }
     }
 }

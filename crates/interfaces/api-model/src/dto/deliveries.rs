@@ -53,7 +53,7 @@ pub struct DeliveryView {
     pub runs: Vec<String>,
     /// Time when the delivery was committed.
     pub accepted_at: u64,
-    /// If Troupe has made the delivery to fill the caches of a base branch, what it runs: `setup` or `job`.
+    /// If Troupe has made the delivery to store a snapshot for a base branch, what it runs: `setup`. Earlier releases also had `job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     pub warm_up: Option<String>,
@@ -70,9 +70,12 @@ pub struct DeliveryCancelled {
 impl DeliveryView {
     #[must_use]
     pub fn from_state(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
+        let early_runs = delivery.early_runs().iter().map(|(_, run)| run.to_string()).collect();
         let (reason, runs) = match &delivery.state {
-            DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
-            DeliveryState::Expanding { .. } => Default::default(),
+            DeliveryState::Pending { reason, .. } => (reason.to_string(), early_runs),
+            DeliveryState::Expanding { .. } => {
+                (delivery.action_wait.as_ref().map(ToString::to_string).unwrap_or_default(), early_runs)
+            }
             DeliveryState::Expanded { runs, reason } => {
                 (reason.to_string(), runs.iter().map(ToString::to_string).collect())
             }

@@ -143,7 +143,7 @@ impl VerdictView {
                 .iter()
                 .map(|(id, run)| WorkflowResultView::from_follower(state, *id, run))
                 .collect(),
-            gaps: verdict.gaps.iter().copied().map(VerdictGapView::from_gap).collect(),
+            gaps: verdict.gaps.iter().map(|gap| VerdictGapView::from_gap(&verdict, *gap)).collect(),
             pending_delivery: verdict.has_pending_delivery || awaits_follower,
         }
     }
@@ -226,7 +226,8 @@ impl VerdictRunView {
 }
 
 impl VerdictGapView {
-    fn from_gap(gap: VerdictGap) -> Self {
-        Self { code: gap.as_str().to_owned(), message: gap.to_string(), state: state_name(gap.result()) }
+    fn from_gap(verdict: &cluster_state::CommitVerdict, gap: VerdictGap) -> Self {
+        let message = verdict.describe_gap(gap);
+        Self { code: gap.as_str().to_owned(), message, state: state_name(gap.result()) }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn summarize(queries: &RunQueries, repo: RepoId, commit: &str) -> (St
     match (gap, verdict.result) {
         (Some(VerdictGap::NoEvent), _) => (Status::Skipped, "no checks have run".to_owned()),
         (Some(gap), result) => {
-            (if result.is_red() { Status::Failed } else { Status::Waiting }, gap.to_string())
+            (if result.is_red() { Status::Failed } else { Status::Waiting }, verdict.describe_gap(*gap))
         }
         (None, StatusResult::Skipped) => (Status::Skipped, "no check had to run".to_owned()),
         (None, StatusResult::Succeeded) => (Status::Succeeded, "all checks have passed".to_owned()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
 use containers::{ContainerExtras, ContainerRole, Error, Rights, options};
-use domain::{Container, DockerAccess, RepoId, Resources, Service, VolumeScope, VolumeSet};
+use domain::{AttemptId, Container, DockerAccess, RepoId, Resources, Service, VolumeScope, VolumeSet};
 use job_protocol::docker_wire::DEFAULT_SOCKET;
 use workflow::expression::Value;
 
@@ -28,14 +28,25 @@ pub struct JobContainers {
     pub docker: Option<DockerAccess>,
     /// A rootful Docker engine for the job alone.
     pub engine: Option<JobEngine>,
-    /// Named volumes that start empty and end with the job, because the run may not share volumes.
+    /// Named volumes that start empty and end with the job, because it gets no kept ones.
     pub(crate) temporary_volumes: BTreeSet<String>,
-    /// Where the named volumes come from. None for an ad hoc job.
+    /// Where the volumes that outlive the job come from, its tools included. None for an ad hoc job.
     pub volume_set: Option<VolumeSet>,
     pub services: Vec<ServiceContainer>,
     /// True if the job names no container. Its services must then be reachable at `localhost`, as if the job
     /// ran on the Docker host.
     pub is_on_host: bool,
+}
+
+/// Whose named volumes a job gets.
+#[derive(Debug, Clone, Copy)]
+pub struct VolumeOwner {
+    pub repo: RepoId,
+    pub attempt: AttemptId,
+    /// The set that the attempt may use.
+    pub set: VolumeSet,
+    /// Whether the volumes start empty, whatever the set.
+    pub is_fresh: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -57,7 +68,7 @@ impl JobContainers {
         services: &[Service],
         size: JobSize,
         workspace: &Workspace,
-        volumes: Option<(RepoId, VolumeSet)>,
+        volumes: Option<VolumeOwner>,
         has_engine: bool,
     ) -> Result<Self, InputsError> {
         let named = |what: &str, source: Error| InputsError::Options { container: what.to_owned(), source };
@@ -68,16 +79,15 @@ impl JobContainers {
         let count = 1 + services.len() as u32 + u32::from(has_engine);
         let weight = Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0);
         let whole = Resources { memory_mib: size.max_memory_mib(), ..size.limits };
-        let mut temporary_volumes = BTreeSet::new();
-        let mut read = |container: &Container, is_service| {
+        let read = |container: &Container, is_service| {
             let mut container = container.clone();
             let folders = WorkspaceVolume::extract_from_volumes(&mut container, workspace, is_service)?;
-            let extras = parse_extras(&container, volumes, &mut temporary_volumes)?;
+            let extras = parse_extras(&container, volumes.map(|owner| owner.repo))?;
             Ok((ContainerExtras { cpu_weight_millis: weight, ..extras }, folders))
         };
         let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
         let mut local_ports = LocalPorts::new(&services);
-        let mut all = Vec::new();
+        let mut all: Vec<ServiceContainer> = Vec::new();
         for Service { name, container } in services {
             let what = format!("services.{name}");
             let name = parse_service_name(name).map_err(|e| named(&what, e))?;
@@ -97,6 +107,9 @@ impl JobContainers {
         }
         WorkspaceVolume::check_nesting(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
             .map_err(|e| named("services", e))?;
+        let of_services = all.iter_mut().flat_map(|service| &mut service.extras.volumes);
+        let mounts = extras.volumes.iter_mut().chain(of_services).collect();
+        let temporary_volumes = volumes.map(|owner| scope_volumes(mounts, owner)).unwrap_or_default();
         let engine = has_engine.then(|| JobEngine::new(&mut extras, whole));
         let credentials = credentials(own);
         let is_on_host = own.image.is_empty();
@@ -108,7 +121,7 @@ impl JobContainers {
             docker: None,
             engine,
             temporary_volumes,
-            volume_set: volumes.map(|(_, set)| set),
+            volume_set: volumes.map(|owner| owner.set),
             services: all,
             is_on_host,
         })
@@ -223,29 +236,31 @@ fn check_memory_option(extras: &ContainerExtras, job: Resources) -> Result<(), E
     Err(Error::NotAllowed { action: "share the job's memory", why })
 }
 
-/// Parses a container's options and volumes. Adds the names of volumes that end with the job to `temporary`.
-fn parse_extras(
-    container: &Container,
-    owner: Option<(RepoId, VolumeSet)>,
-    temporary: &mut BTreeSet<String>,
-) -> Result<ContainerExtras, Error> {
+/// Parses a container's options and volumes.
+fn parse_extras(container: &Container, repo: Option<RepoId>) -> Result<ContainerExtras, Error> {
     let mut extras =
         ContainerExtras { options: options::parse(&container.options)?, ..ContainerExtras::default() };
-    let (repo, set) = owner.unzip();
-    let set = set.unwrap_or(VolumeSet::OF_JOB);
     for text in &container.volumes {
-        let volume = Volume::parse(text, repo)?;
-        if let Some((_, name)) = volume.name.as_ref().filter(|_| set.scope == VolumeScope::Job)
-            && !temporary.insert(name.clone())
-        {
-            let why = format!(
-                "{name}: this run cannot share a volume, because its trust level is too low or it is a rebuild; use a folder of the workspace"
-            );
-            return Err(Error::NotAllowed { action: "mount a volume", why });
-        }
-        extras.volumes.push(volume.scoped_to(set));
+        extras.volumes.push(Volume::parse(text, repo)?);
     }
     Ok(extras)
+}
+
+/// Gives the volumes their names on the node. Returns the workflow's names of those that end with the job.
+fn scope_volumes(mounts: Vec<&mut Volume>, owner: VolumeOwner) -> BTreeSet<String> {
+    let set = if owner.is_fresh { VolumeSet::OF_JOB } else { owner.set };
+    let is_temporary = set.scope == VolumeScope::Job;
+    let names: Vec<_> = mounts.iter().filter_map(|volume| volume.name.clone()).collect();
+
+    for volume in mounts {
+        // An anonymous volume goes with its container, but cannot be mounted twice or read-only.
+        let is_shared = names.iter().filter(|name| volume.name.as_ref() == Some(*name)).count() > 1;
+        *volume = match is_temporary && (is_shared || volume.read_only) {
+            true => volume.clone().shared_within(owner.attempt),
+            false => volume.clone().scoped_to(set),
+        };
+    }
+    names.into_iter().filter(|_| is_temporary).map(|(_, name)| name).collect()
 }
 
 pub fn credentials(container: &Container) -> Option<(String, String)> {

@@ -13,6 +13,8 @@ use traced::blocking;
 
 /// A copy that is in use is recorded again after this time, so that unused ones are the first to go.
 const RENEWAL_MILLIS: u64 = 24 * 3600 * 1000;
+/// An action's record also says when its server has confirmed it, which counts only for a day.
+const ACTION_RENEWAL_MILLIS: u64 = 3600 * 1000;
 
 #[derive(Clone)]
 pub struct DownloadCopies(pub ClusterStorage);
@@ -33,8 +35,10 @@ impl DownloadCopies {
     }
 
     fn needs(&self, key: &DownloadKey, commit: &str) -> bool {
+        let is_action = matches!(key, DownloadKey::Action { .. });
+        let renewal_millis = if is_action { ACTION_RENEWAL_MILLIS } else { RENEWAL_MILLIS };
         let is_fresh = |kept: KeptDownload| {
-            kept.commit == commit && clock::now().millis_since(kept.confirmed_at) < RENEWAL_MILLIS
+            kept.commit == commit && clock::now().millis_since(kept.confirmed_at) < renewal_millis
         };
         !self.record(key).is_some_and(is_fresh)
     }

@@ -172,6 +172,7 @@ impl Cluster {
             verified: Some(Arc::new(VerifiedFacts { level, is_protected, ..VerifiedFacts::none() })).into(),
             finding: Default::default(),
             summary: None.into(),
+            awaited_server: None.into(),
         });
     }
 

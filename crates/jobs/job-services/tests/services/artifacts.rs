@@ -159,6 +159,7 @@ fn push_two_jobs(cluster: &Cluster) {
         numbers_from,
         merge: None.into(),
         verified: None.into(),
+        awaited_server: None.into(),
     }));
 }
 

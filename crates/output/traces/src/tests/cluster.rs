@@ -104,6 +104,7 @@ impl Cluster {
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),
+            awaited_server: None.into(),
         });
     }
 

@@ -26,7 +26,7 @@ options! {
             "reuse_setup",
             Release::THIRD,
             "Reuse set-ups",
-            "Start jobs from a snapshot of their set-up. An unpinned package may then be a day old.",
+            "Start jobs from a snapshot of their set-up, and keep their compiled objects and downloads.",
         )
         .for_maintainers()
         .on_new_source(KeepsIfOff)
@@ -46,6 +46,14 @@ options! {
             "Cancel replaced runs",
             "Cancel the runs that a newer commit replaces, unless they may deploy or publish, or their branch \
              is protected.",
+        )
+        .for_maintainers();
+
+        KEEP_VOLUMES: bool = RepoOption::new(
+            "keep_volumes",
+            Release::SEVENTH,
+            "Keep volumes",
+            "Keep named volumes for later jobs also under GitHub's hosted labels, such as ubuntu-latest.",
         )
         .for_maintainers();
 

@@ -22,6 +22,18 @@ pub struct CommitVerdict {
     pub gaps: Vec<VerdictGap>,
     /// Whether any event of the commit, or one that follows its runs, is still to be expanded.
     pub has_pending_delivery: bool,
+    /// Why [`VerdictGap::Expanding`] lasts, if the server of an action is down.
+    pub action_wait: Option<Arc<domain::ActionWait>>,
+}
+
+impl CommitVerdict {
+    #[must_use]
+    pub fn describe_gap(&self, gap: VerdictGap) -> String {
+        match (gap, &self.action_wait) {
+            (VerdictGap::Expanding, Some(wait)) => wait.to_string(),
+            _ => gap.to_string(),
+        }
+    }
 }
 
 /// The result of a workflow for one event and ref.
@@ -164,7 +176,9 @@ impl ClusterState {
         let has_pending_delivery = self.unexpanded_deliveries_of(repo).any(|one| {
             names_commit(one, commit) || results.iter().any(|run| one.event.cause == Some(run.id))
         });
-        CommitVerdict { result, works, gaps, has_pending_delivery }
+        let mut unexpanded = self.unexpanded_deliveries_of(repo).filter(|one| names_commit(one, commit));
+        let action_wait = unexpanded.find_map(|one| (*one.action_wait).clone());
+        CommitVerdict { result, works, gaps, has_pending_delivery, action_wait }
     }
 
     /// Returns whether a delivery's runs count for the combined status of their commit.

@@ -75,6 +75,23 @@ impl EventKind {
     pub fn checks_commit(self) -> bool {
         self.builds_pull_request() || matches!(self, Self::Push | Self::PullRequestTarget | Self::MergeGroup)
     }
+
+    /// By these events, workflows may release, deploy, or find out what has changed outside. So nothing that the
+    /// cluster remembers stands in for the real thing.
+    #[must_use]
+    pub fn runs_fresh(self) -> bool {
+        matches!(
+            self,
+            Self::Release
+                | Self::Deployment
+                | Self::Schedule
+                | Self::RegistryPackage
+                | Self::DeploymentStatus
+                | Self::WorkflowDispatch
+                | Self::RepositoryDispatch
+                | Self::WorkflowRun
+        )
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -67,6 +67,22 @@ pub struct Delivery {
     pub by: SinceFormat<2, Option<TokenId>>,
     /// Whether the old cluster may have built it before a restore or a recovery.
     pub may_repeat: SinceFormat<5, bool>,
+    /// None once the delivery is expanded.
+    pub action_wait: SinceFormat<7, Option<Arc<ActionWait>>>,
+}
+
+/// Some workflows of a delivery wait for the server of an action.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ActionWait {
+    pub server: Arc<str>,
+    /// The paths and runs of the other workflows.
+    pub started: Vec<(String, RunId)>,
+}
+
+impl std::fmt::Display for ActionWait {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "waiting for {}, the server of an action", self.server)
+    }
 }
 
 /// The `only_path` of a delivery that reads the triggers of the default branch and starts no run. No workflow
@@ -74,6 +90,17 @@ pub struct Delivery {
 pub const ONLY_TRIGGERS: &str = "(triggers)";
 
 impl Delivery {
+    /// Returns the paths and runs of the workflows that have started while others wait.
+    #[must_use]
+    pub fn early_runs(&self) -> &[(String, RunId)] {
+        self.action_wait.as_ref().map_or(&[], |wait| &wait.started)
+    }
+
+    #[must_use]
+    pub fn has_started(&self, workflow: &str) -> bool {
+        self.early_runs().iter().any(|(path, _)| path == workflow)
+    }
+
     /// Returns false for a delivery that only reads the triggers, unless it stands for the push of a job.
     #[must_use]
     pub fn announces_commit(&self) -> bool {

@@ -112,6 +112,12 @@ impl Labels {
         wanted.0.difference(&self.0).map(String::as_str).filter(move |label| !has_in_other_case(label))
     }
 
+    /// Returns whether GitHub would give a job with these labels one of its own machines, which is always new.
+    #[must_use]
+    pub fn asks_for_hosted_runner(&self) -> bool {
+        self.iter().any(is_hosted_label) && !self.iter().any(|one| one.eq_ignore_ascii_case("self-hosted"))
+    }
+
     /// Iterates in sorted order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
@@ -121,6 +127,22 @@ impl Labels {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Goes by the form of GitHub's labels, so that past and future versions count too.
+fn is_hosted_label(label: &str) -> bool {
+    const VARIANTS: [&str; 7] = ["arm", "arm64", "intel", "large", "xlarge", "core", "cores"];
+    let is_number = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
+    let is_variant = |part: &str| {
+        let word = part.trim_start_matches(|c: char| c.is_ascii_digit());
+        VARIANTS.contains(&word) || is_number(part.trim_start_matches("vs"))
+    };
+
+    let label = label.to_ascii_lowercase();
+    let mut parts = label.split('-');
+    matches!(parts.next(), Some("ubuntu" | "windows" | "macos"))
+        && parts.next().is_some_and(|version| matches!(version, "latest" | "slim") || is_number(version))
+        && parts.all(is_variant)
 }
 
 impl<S: Into<String>> FromIterator<S> for Labels {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::JobView;
-use cluster_state::options::DOCKER;
+use cluster_state::options::{DOCKER, KEEP_VOLUMES};
 use domain::{
     AttemptId, Container, DockerAccess, Job, JobId, JobSpec, Material, MaterialKind, Repo, RepoId, Resource,
     Run, RunPurpose, Variables,
@@ -18,7 +18,7 @@ use workflow::steps::StepSequencer;
 use super::secrets::OpenedSecrets;
 use super::{IDENTITY_SECRET, JobInputs, PASSED_PREFIX, RUNTIME_TOKEN, is_debug_enabled};
 use crate::error::AttemptError;
-use crate::inputs::containers::{JobContainers, docker_host_variable, remove_socket_volume};
+use crate::inputs::containers::{JobContainers, VolumeOwner, docker_host_variable, remove_socket_volume};
 use crate::inputs::error::InputsError;
 use crate::inputs::network::JobNetwork;
 use crate::inputs::notices::{excluded_notice, influence_notice, shadow_notice, warm_up_notice};
@@ -320,8 +320,12 @@ impl<'a> Reader<'a> {
         }
         inputs.env.extend(has_engine.then(docker_host_variable));
 
-        let volumes =
-            self.repo.map(|(id, _)| (id, self.state.volumes_for(self.own_attempt, self.node.options.node)));
+        let volumes = self.repo.map(|(repo, _)| VolumeOwner {
+            repo,
+            attempt: self.own_attempt,
+            set: self.volume_set(),
+            is_fresh: self.is_fresh_rerun() || self.expects_new_machine(),
+        });
         inputs.containers =
             JobContainers::new(&container, &services, inputs.size, &inputs.workspace, volumes, has_engine)?;
         inputs.containers.docker = docker;
@@ -355,9 +359,29 @@ impl<'a> Reader<'a> {
         notices.extend(inputs.containers.option_warnings());
     }
 
+    fn volume_set(&self) -> domain::VolumeSet {
+        self.state.volumes_for(self.own_attempt, self.node.options.node)
+    }
+
+    fn is_fresh_rerun(&self) -> bool {
+        self.state.rerun_options(self.own_attempt.job.run).is_fresh
+    }
+
+    /// Until the cluster has the capability, nobody can set the option.
+    fn expects_new_machine(&self) -> bool {
+        self.state.release().has(domain::Capability::EmptyVolumes)
+            && self.job.asked_labels().asks_for_hosted_runner()
+            && !self.repo().is_some_and(|repo| KEEP_VOLUMES.get(repo))
+    }
+
     fn why_volumes_end(&self) -> &'static str {
         let event = &self.run.event;
+        let may_keep = self.volume_set() != domain::VolumeSet::OF_JOB;
         match event.is_trial() {
+            _ if may_keep && self.is_fresh_rerun() => "this rerun is fresh",
+            _ if may_keep => {
+                "GitHub's hosted runners keep none; `troupe repo edit REPO --keep-volumes true` keeps it"
+            }
             _ if self.purpose.rebuild_origin().is_some() => "this run is a rebuild",
             _ if event.warm_up.is_some() => "this run is a warm-up",
             _ if self.state.isolates_shadow(event) => "this run is in shadow",
