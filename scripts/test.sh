@@ -53,6 +53,7 @@ packages_for_tests() {
             node:nodejs npm:npm
     fi
     if needs_docker && needs_more_tools; then
+        compgen -G '/usr/share/python-wheels/pip-*.whl' >/dev/null || printf '%s\n' python3-pip-whl
         missing_packages dpkg-shlibdeps:dpkg-dev strip:binutils chromium:chromium chromedriver:chromium-driver \
             systemd-analyze:systemd
     fi

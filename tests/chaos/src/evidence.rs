@@ -107,6 +107,10 @@ fn containers(events: &[Event], engine: &[Gap]) -> Vec<Container> {
         else {
             continue;
         };
+        // Such a container only asks package managers about a snapshot, and runs nothing of the job.
+        if label("troupe.part").is_some_and(|part| part == "resolver") {
+            continue;
+        }
         let claim = label("name").filter(|_| attempt.is_empty()).and_then(|name| claimant(&name));
         let container = found.entry(&event.actor.id).or_insert_with(|| Container {
             id: event.actor.id.clone(),

@@ -11,6 +11,7 @@ pub mod link;
 pub mod message;
 pub mod packet_wire;
 pub mod permit;
+pub mod resolver_logs;
 pub mod selinux;
 pub mod shell;
 pub mod stopping;

@@ -7,6 +7,7 @@ pub mod churn;
 mod job;
 pub mod node_payoffs;
 pub mod payoff;
+pub mod resolutions;
 pub mod rights;
 pub mod rule;
 pub mod setup;

@@ -34,7 +34,12 @@ pub(super) fn run(
 ) -> io::Result<i32> {
     let init = std::env::current_exe()?;
     // The command does not go through sudo, which would change its variables.
-    let mut step = Command::new(&init).args(["traced", WAIT]).args(command).stdin(Stdio::piped()).spawn()?;
+    let mut step = Command::new(&init)
+        .args(["traced", WAIT])
+        .args(command)
+        .envs(super::resolvers::pip_variables(control)?)
+        .stdin(Stdio::piped())
+        .spawn()?;
     let attached = step.stdin.take().map_or_else(Stdio::null, Stdio::from);
     let tracer = Command::new(SUDO)
         .arg("-n")
