@@ -1,7 +1,7 @@
-//! A new pull request starts with what a warm-up of its base has built.
+//! A new pull request starts with what a warm-up of its base has built. Such hidden work stays out of the way.
 
 use crate::docker_setup::{assert_hit, assert_miss};
-use crate::setup_support::{MAIN, Project, WORKFLOW, line, setup};
+use crate::setup_support::{MAIN, Project, WORKFLOW, line, setup, until};
 use crate::trust_support::Ended;
 
 /// Opens a pull request that changes one file, and waits for its run and all that this causes.
@@ -17,29 +17,38 @@ async fn open_pull_request(project: &Project, number: u32, from: &str, path: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_pull_request_gets_the_set_up_of_its_base_and_nothing_of_a_fork() {
+async fn forks_and_branches_each_get_their_own_set_up_of_the_base() {
     let of_head = "checkout@v4\n        with: { ref: '${{ github.event.pull_request.head.sha }}' }";
     let workflow = WORKFLOW.replace("on: push", "on: pull_request").replace("checkout@v4", of_head);
     let project = Project::reusing(&workflow, |_| {}).await;
     project.team.set("repo add team/demo --build-merge true").await;
     let first = open_pull_request(&project, 1, "eve/demo", "package-lock.json").await;
     assert_miss(first.is("fork", "succeeded"), "there is no snapshot yet");
-    let second = open_pull_request(&project, 2, "team/demo", "src/code").await;
-    assert_hit(second.is("branch", "succeeded"));
+    let second = open_pull_request(&project, 2, "eve/demo", "src/code").await;
+    assert_hit(second.is("fork", "succeeded"));
     assert!(line(&second, "got").starts_with("change-2 lock-1 "), "{}", second.logs[0]);
-    let shown = project.team.set(&format!("run show {}", second.run["id"].as_str().unwrap())).await;
-    assert!(shown.contains("The set-up was reused from the base branch"), "{shown}");
-    assert_eq!(project.builder(&second).await.is("protected_ref", "succeeded").run["warm_up"], "setup");
+    let for_forks = project.builder(&second).await;
+    assert!(for_forks.logs[0].contains("gets only the rights of a fork"), "{}", for_forks.logs[0]);
 
-    // This miss is the pull request's own, so the base keeps its one snapshot.
+    // This miss is the pull request's own, so the base keeps its one snapshot for forks.
     let third = open_pull_request(&project, 3, "eve/demo", "package-lock.json").await;
     assert_miss(&third, "package-lock.json has changed");
+
+    let fourth = open_pull_request(&project, 4, "team/demo", "src/code").await;
+    assert_miss(fourth.is("branch", "succeeded"), "there is no snapshot yet");
+    let fifth = open_pull_request(&project, 5, "team/demo", "src/code").await;
+    assert_hit(fifth.is("branch", "succeeded"));
+    let shown = project.team.set(&format!("run show {}", fifth.run["id"].as_str().unwrap())).await;
+    assert!(shown.contains("The set-up was reused from the base branch"), "{shown}");
+    assert_eq!(project.builder(&fifth).await.is("protected_ref", "succeeded").run["warm_up"], "setup");
+
     let state = project.team.node.store().state();
     let snapshots = state.caches.iter().filter(|(_, entry)| entry.snapshot_key().is_some());
-    assert_eq!(Vec::from_iter(snapshots.map(|(_, entry)| entry.scope.as_str())), [MAIN; 2]);
+    let scopes: Vec<_> = snapshots.map(|(_, entry)| entry.scope.as_str()).collect();
+    assert_eq!(scopes, ["forks/refs/heads/main", "forks/refs/heads/main", MAIN, MAIN]);
     assert!(state.runs.iter().all(|(_, run)| run.outcome == Some(domain::Outcome::Succeeded)));
     let listed = project.team.node.get("/v1/runs").await.1;
-    assert_eq!(listed["items"].as_array().unwrap().len(), 3);
+    assert_eq!(listed["items"].as_array().unwrap().len(), 5);
     project.stop().await;
 }
 
@@ -70,7 +79,7 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_pull_request_gets_what_its_base_compiles_and_nothing_of_another() {
+async fn job_that_has_compiled_is_not_repeated_on_its_base() {
     // This `wget` cannot upload. The pipe keeps the connection open until the answer has come.
     let workflow = r#"on: pull_request
 jobs:
@@ -87,12 +96,38 @@ jobs:
           } | nc ${host%:*} ${host##*:} >answer
 "#;
     let project = Project::reusing(workflow, |_| {}).await;
-    for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
-        let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
-        assert_eq!(line(ended.is("branch", "succeeded"), "got"), wanted);
-    }
+    let ended = open_pull_request(&project, 1, "team/demo", "src/code").await;
+    assert_eq!(line(ended.is("branch", "succeeded"), "got"), "nothing");
+
     let state = project.team.node.store().state();
-    let warm_ups = Vec::from_iter(state.runs.iter().filter_map(|(_, run)| run.event.warm_up_work()));
-    assert_eq!(warm_ups, [domain::WarmUpWork::Job]);
+    assert_eq!(state.runs.len(), 1);
+    assert!(state.deliveries.iter().all(|(_, delivery)| delivery.event.warm_up.is_none()));
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn build_of_a_snapshot_gives_the_only_slot_to_a_push() {
+    // A node that gave the build time to stop would let the test time out.
+    let project = Project::reusing(WORKFLOW, |config| config.runner.grace_ms = 600_000).await;
+    // Only the build of a snapshot is traced.
+    project.commit("more", "grep -q 'TracerPid:.0' /proc/self/status || { trap '' INT TERM; sleep 3600; }");
+    let first = project.push().await;
+    let run = setup(&first)["builder"].as_str().unwrap().to_owned();
+    let builder = domain::JobId { run: run.parse().unwrap(), index: 0 };
+    let state = || project.team.node.store().state();
+    let is_installing =
+        |attempt: &domain::Attempt| attempt.steps.get(1).is_some_and(|step| step.started_at.0 > 0);
+    until("the build installs", async || {
+        state().attempts_of(builder).any(|(_, attempt)| is_installing(attempt))
+    })
+    .await;
+
+    project.commit("src/code", "code-2");
+    project.push().await;
+    until("the build starts again", async || state().attempts_of(builder).count() == 2).await;
+    let outcome = state().attempts_of(builder).next().and_then(|(_, attempt)| attempt.outcome);
+    assert_eq!(outcome, Some(domain::Outcome::Cancelled));
+
+    project.team.set(&format!("run cancel {run}")).await;
     project.stop().await;
 }

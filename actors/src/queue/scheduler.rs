@@ -14,7 +14,7 @@ use faults::Point;
 use metrics::{counter, gauge, histogram};
 use planner::{Plan, Planner};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use state_machine::{Command, Place, Placement, Reserve};
+use state_machine::{Command, DisplaceHiddenWork, Displacement, Place, Placement, Reserve};
 use tokio::time::Instant;
 
 use crate::leader::LeaderContext;
@@ -222,8 +222,19 @@ async fn plan_round(
 /// Proposes a plan, and returns whether any part was accepted. The next plan covers whatever fails.
 async fn propose_plan(leader: &LeaderContext, plan: Plan) -> bool {
     let has_reserved = propose_reservations(leader, plan.reservations).await;
+    let has_displaced = propose_displacements(leader, plan.displacements).await;
     let has_placed = propose_placements(leader, plan.placements).await;
-    has_reserved || has_placed
+    has_reserved || has_displaced || has_placed
+}
+
+/// Returns whether the command was accepted.
+async fn propose_displacements(leader: &LeaderContext, displacements: Vec<Displacement>) -> bool {
+    if displacements.is_empty() {
+        return false;
+    }
+
+    tracing::info!(?displacements, "stopping hidden work for waiting jobs");
+    propose(leader, DisplaceHiddenWork { displacements }.into()).await.is_some()
 }
 
 /// Returns whether any reservation was accepted.

@@ -11,6 +11,7 @@ mod drain;
 mod flaky_tests;
 mod grants;
 mod graph;
+mod hidden_work;
 mod holds;
 mod identity_keys;
 mod keys;

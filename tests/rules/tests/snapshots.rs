@@ -9,7 +9,7 @@ use state_machine::Progress;
 use crate::support::{Cluster, NODE, REPO, job, run};
 
 /// Runs a job that asks for a snapshot. Returns the job that builds it, if there is one.
-fn miss(cluster: &mut Cluster, id: u128, outcome: Outcome) -> Option<JobId> {
+pub fn miss(cluster: &mut Cluster, id: u128, outcome: Outcome) -> Option<JobId> {
     ask(cluster, id, outcome, |builder| Reuse::Miss { why: String::new(), builder: Some(builder) })
 }
 

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use cluster_state::HoldReason;
-use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
-    AttemptDetails, DeliveryId, Event, EventKind, JobState, Material, MaterialKind, Materials, NewJob,
-    Outcome, Reuse, RunId, RunPurpose, SetupReport, TrustLevel, VerifiedFacts, WarmUpWork,
+    AttemptDetails, DeliveryId, Event, EventKind, JobState, NewJob, Outcome, Resource, Reuse, RunId,
+    RunPurpose, SetupReport, TrustLevel, VerifiedFacts, WarmUpWork,
 };
-use state_machine::{Command, Progress};
+use state_machine::{Command, DisplaceHiddenWork, Displacement, MAX_HIDDEN_ATTEMPTS, Progress};
 
-use crate::run_order::with_script;
-use crate::support::{Cluster, MAIN, REPO, expanded, job, run};
+use crate::support::{Cluster, MAIN, REPO, expanded, job, run, submit};
 
 const HOUR: u64 = 3600 * 1000;
 const NEXT: &str = "refs/heads/next";
@@ -24,10 +22,17 @@ pub fn missed(why: &str) -> AttemptDetails {
     }
 }
 
-fn compiled() -> AttemptDetails {
+pub fn compiled() -> AttemptDetails {
     let mut details = AttemptDetails::default();
     details.build_cache.stored = 1;
     details
+}
+
+/// A branch names the run that is to build its own snapshot.
+fn missed_with_builder(builder: u128) -> AttemptDetails {
+    let mut used = missed("none");
+    used.setup.as_mut().unwrap().reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(builder)) };
+    used
 }
 
 /// Runs the job of a new pull request into `next`. Returns the warm-up that it causes.
@@ -61,6 +66,18 @@ pub fn pull_request(
     }
     cluster.report(job(id, 0), finished);
     cluster.state.pending_deliveries.iter().map(|(id, ())| *id).next()
+}
+
+/// Expands the delivery as a node does that finds the base protected.
+fn expand_on_base(cluster: &mut Cluster, delivery: DeliveryId, id: u128) {
+    let mut command =
+        expanded(cluster.assign(delivery), vec![run(id, vec![NewJob::named("test")])], None, None);
+    if let Command::ExpandDelivery(expansion) = &mut command {
+        let facts =
+            VerifiedFacts { level: TrustLevel::ProtectedRef, is_protected: true, ..VerifiedFacts::none() };
+        *expansion.verified = Some(Arc::new(facts));
+    }
+    cluster.done(command);
 }
 
 fn warm_up(cluster: &mut Cluster, delivery: DeliveryId, id: u128, outcome: Outcome) {
@@ -107,21 +124,62 @@ fn hourly_requests_are_limited_and_failures_double_the_wait() {
 }
 
 #[test]
-fn whole_job_runs_once_a_day_and_only_where_it_can_save_time() {
+fn job_that_has_compiled_or_built_layers_is_not_repeated() {
+    let layers = domain::LayerUse { has_restored: false, has_saved: true }.into();
+    for used in [compiled(), AttemptDetails { layers, ..AttemptDetails::default() }] {
+        assert_eq!(pull_request(&mut Cluster::new(), 1, TrustLevel::Branch, used), None);
+    }
+}
+
+#[test]
+fn warm_up_has_the_rights_of_those_it_serves() {
+    for (level, used, sources) in [
+        (TrustLevel::Fork, missed("none"), &[][..]),
+        (TrustLevel::Branch, missed_with_builder(50), &["o/r"][..]),
+    ] {
+        let mut cluster = Cluster::new();
+        let delivery = pull_request(&mut cluster, 1, level, used).unwrap();
+        expand_on_base(&mut cluster, delivery, 100);
+
+        let state = &cluster.state;
+        let event = &state.runs.get(&RunId(100)).unwrap().event;
+        assert_eq!(event.trust(), TrustLevel::ProtectedRef, "it needs a machine that may build the base");
+        assert_eq!(state.network_rules(job(100, 0)), state.network_rules(job(1, 0)));
+        assert_eq!(state.network_rules(job(100, 0)).blocks(), level == TrustLevel::Fork);
+        assert_eq!(state.repos.get(&REPO).unwrap().credential_scope(event, "o/r"), sources);
+        assert_eq!(event.may_use(Resource::SharedActions), level != TrustLevel::Fork);
+
+        let needed = *state.jobs.get(&job(100, 0)).unwrap().needed_release;
+        assert_eq!(needed.is_some(), level == TrustLevel::Fork, "an older worker ignores a fork's rights");
+    }
+}
+
+#[test]
+fn warm_up_for_forks_does_not_stand_in_for_that_of_branches() {
     let mut cluster = Cluster::new();
-    let materials = Materials::new(vec![Material::named(MaterialKind::Credential, "the secret KEY")]);
-    assert_eq!(pull_request(&mut cluster, 1, TrustLevel::Branch, AttemptDetails::default()), None);
-    assert_eq!(
-        pull_request(&mut cluster, 2, TrustLevel::Branch, AttemptDetails { materials, ..compiled() }),
-        None
-    );
-    assert_eq!(pull_request(&mut cluster, 3, TrustLevel::Fork, compiled()), None);
-    let delivery = pull_request(&mut cluster, 4, TrustLevel::Branch, compiled()).unwrap();
-    warm_up(&mut cluster, delivery, 100, Outcome::Succeeded);
-    assert_eq!(pull_request(&mut cluster, 5, TrustLevel::Branch, compiled()), None);
-    cluster.now += SNAPSHOT_MILLIS;
-    let asked = [6, 7, 8].map(|id| pull_request(&mut cluster, id, TrustLevel::Branch, compiled()).is_some());
-    assert_eq!(asked, [false, false, true], "a quiet repository gets none");
+    let for_forks = pull_request(&mut cluster, 1, TrustLevel::Fork, missed("")).unwrap();
+    expand_on_base(&mut cluster, for_forks, 100);
+
+    let for_branches = pull_request(&mut cluster, 2, TrustLevel::Branch, missed_with_builder(50)).unwrap();
+    warm_up(&mut cluster, for_branches, 101, Outcome::Succeeded);
+    assert_eq!([cluster.states(50), cluster.states(100)], [[JobState::Queued]; 2]);
+}
+
+#[test]
+fn warm_up_that_has_given_way_too_often_is_requested_again_at_once() {
+    let mut cluster = Cluster::new();
+    let delivery = pull_request(&mut cluster, 1, TrustLevel::Fork, missed("none")).unwrap();
+    expand_on_base(&mut cluster, delivery, 100);
+    cluster.reply(submit(run(200, vec![NewJob::named("waiting")])));
+
+    for _ in 0..MAX_HIDDEN_ATTEMPTS {
+        cluster.start(job(100, 0));
+        let displacements = vec![Displacement { hidden: job(100, 0), by: job(200, 0) }];
+        cluster.done(DisplaceHiddenWork { displacements });
+        cluster.finish(job(100, 0), Outcome::Cancelled);
+    }
+    assert_eq!(cluster.outcome(100), Some(Outcome::Cancelled));
+    assert!(pull_request(&mut cluster, 2, TrustLevel::Fork, missed("none")).is_some());
 }
 
 #[test]
@@ -129,34 +187,9 @@ fn job_that_the_base_lacks_or_deploys_with_gets_no_run() {
     let deployment = NewJob { environment: Some("live".to_owned()), ..NewJob::named("test") };
     for of_base in [NewJob::named("other"), deployment] {
         let mut cluster = Cluster::new();
-        let delivery = pull_request(&mut cluster, 1, TrustLevel::Branch, compiled()).unwrap();
+        let delivery = pull_request(&mut cluster, 1, TrustLevel::Fork, missed("none")).unwrap();
         cluster.expand(delivery, vec![run(100, vec![of_base])], None);
         assert!(!cluster.state.runs.contains(&RunId(100)) && cluster.state.pending_deliveries.is_empty());
-    }
-}
-
-#[test]
-fn only_layers_that_were_built_from_nothing_ask_for_a_warm_up() {
-    for (has_restored, has_saved, asks) in [(false, true, true), (true, true, false), (false, false, false)] {
-        let layers = domain::LayerUse { has_restored, has_saved }.into();
-        let used = AttemptDetails { layers, ..AttemptDetails::default() };
-        assert_eq!(pull_request(&mut Cluster::new(), 1, TrustLevel::Branch, used).is_some(), asks);
-    }
-}
-
-#[test]
-fn job_that_may_publish_gets_only_its_set_up_warmed() {
-    for (level, used, step, has_run) in [
-        (TrustLevel::Branch, compiled(), "docker build .", true),
-        (TrustLevel::Branch, compiled(), "docker push app", false),
-        (TrustLevel::Fork, missed("none"), "docker push app", true),
-    ] {
-        let mut cluster = Cluster::new();
-        let delivery = pull_request(&mut cluster, 1, level, used).unwrap();
-        let mut runs = vec![with_script(run(100, vec![NewJob::named("test")]), step)];
-        cluster.state.estimate_runs(REPO, &cluster.state.deliveries.get(&delivery).unwrap().event, &mut runs);
-        cluster.expand(delivery, runs, None);
-        assert_eq!(cluster.state.runs.contains(&RunId(100)), has_run, "{step}");
     }
 }
 
@@ -168,9 +201,7 @@ fn own_snapshot_waits_until_the_warm_up_has_ended_or_cannot_run() {
         [(NewJob::named("test"), true), (NewJob::named("other"), false), (elsewhere, false)]
     {
         let mut cluster = Cluster::new();
-        let mut used = missed("none");
-        used.setup.as_mut().unwrap().reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(50)) };
-        let delivery = pull_request(&mut cluster, 1, TrustLevel::Branch, used).unwrap();
+        let delivery = pull_request(&mut cluster, 1, TrustLevel::Branch, missed_with_builder(50)).unwrap();
         assert_eq!(cluster.state.hold_reason(job(50, 0)), Some(HoldReason::WarmUp));
         cluster.expand(delivery, vec![run(100, vec![of_base])], None);
         if can_run {

@@ -287,9 +287,10 @@ impl World {
         }
         let mut what = Progress::finished(outcome, "");
         if let Progress::Finished { details, .. } = &mut what {
-            let mut cold = AttemptDetails::default();
-            cold.build_cache.stored = 1;
-            **details = Some(Arc::new(cold));
+            // The builder's id is taken, so the miss causes only a warm-up.
+            let reuse = domain::Reuse::Miss { why: String::new(), builder: Some(run) };
+            let setup = Some(domain::SetupReport { lost_millis: 0.into(), steps: 1, millis: 1, reuse });
+            **details = Some(Arc::new(AttemptDetails { setup, ..AttemptDetails::default() }));
         }
         let report = AttemptReport { attempt, fence, node, what };
         if self.has_bad_luck(10) {

@@ -32,6 +32,9 @@ pub enum AttemptError {
     /// A warm-up or the build of a snapshot has nothing to do.
     #[error("the base already has a snapshot that fits")]
     AlreadyWarm,
+    /// A cluster asks for these until it has agreed on release 0.7.
+    #[error("warm-ups of whole jobs no longer run")]
+    WarmUpOfWholeJob,
 }
 
 impl AttemptError {
@@ -53,7 +56,7 @@ impl AttemptError {
             Self::Job(_) => Outcome::Failed,
             Self::Node(_) | Self::Killed | Self::ContainerGone => Outcome::Lost,
             Self::TimedOut(_) => Outcome::TimedOut,
-            Self::Cancelled => Outcome::Cancelled,
+            Self::Cancelled | Self::WarmUpOfWholeJob => Outcome::Cancelled,
             Self::AlreadyWarm => Outcome::Succeeded,
         }
     }

@@ -45,10 +45,11 @@ impl ClusterState {
 
     /// Keeps a new job from the pools that are closed to it. Keeps a fork's job in the pools for forks, if there are any,
     /// because its workflow file cannot be trusted to ask for them. Also keeps the job from workers that are too old for it,
-    /// and from nodes that cannot enforce its allow-lists.
+    /// and from nodes that cannot enforce its allow-lists. Marks hidden work.
     pub fn limit_pools(&self, run: RunId, mut job: Job) -> Job {
         let needs_guard = self.needs_network_guard(run, &job);
         *Arc::make_mut(&mut job.kind).needs_network_guard = needs_guard;
+        *Arc::make_mut(&mut job.kind).is_hidden = self.is_hidden_work(run);
         let Some(run) = self.runs.get(&run) else { return job };
         if self.release.has(Capability::MachineTrust) && run.event.trust() == TrustLevel::Fork {
             *Arc::make_mut(&mut job.kind).is_of_fork = true;

@@ -106,7 +106,7 @@ impl JobView {
     }
 
     fn repo_of_outsider(&self, id: RunId) -> Option<&Repo> {
-        let run = self.runs().get(&id).filter(|run| run.event.trust() < TrustLevel::Branch)?;
+        let run = self.runs().get(&id).filter(|run| run.event.reach() < TrustLevel::Branch)?;
         self.repos().get(&run.repo?)
     }
 

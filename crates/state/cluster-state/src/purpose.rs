@@ -26,6 +26,12 @@ impl JobView {
         }
     }
 
+    /// Returns whether nobody has asked for the run. A workflow or a person asks for a rebuild.
+    #[must_use]
+    pub fn is_hidden_work(&self, run: RunId) -> bool {
+        self.release().has(Capability::HiddenWork) && self.purpose(run).builds_snapshot()
+    }
+
     #[must_use]
     pub fn rollback_of(&self, run: RunId) -> Option<&Rollback> {
         self.runs().get(&run)?.rollback.as_deref()

@@ -130,6 +130,7 @@ impl ClusterState {
             effects: new.effects,
             has_empty_environment: new.has_empty_environment,
             mapping: mapping.map(Arc::new).into(),
+            is_hidden: false.into(),
         };
         let before = new.needs.len() as u16 + u16::from(new.group.is_some());
         // A millisecond for each second orders the jobs of one run, and hardly lets them overtake those of another.

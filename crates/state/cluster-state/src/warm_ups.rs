@@ -1,19 +1,16 @@
 //! Decides when a job that has started cold earns its base a warm-up (docs/adr/0090).
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::replay::OldRule;
 use domain::{
-    AttemptDetails, AttemptId, Capability, DeliveryState, Effects, Event, EventKind, JobId, JobSpec,
-    KeyRecord, KeyTarget, MaterialKind, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult, TrustLevel,
-    WarmUp, WarmUpWork,
+    AttemptDetails, AttemptId, Capability, DeliveryState, Event, EventKind, JobId, KeyRecord, KeyTarget,
+    Outcome, RepoId, Reuse, Run, RunPurpose, StepResult, TrustLevel, WarmUp, WarmUpWork,
 };
 
 use crate::ClusterState;
-use crate::options::REUSE_SETUP;
 
 /// These three limits count the requests whose keys are stored, which are those of the last day.
 const MAX_PER_JOB: usize = 12;
@@ -22,8 +19,6 @@ const MAX_PER_REPO: usize = 500;
 const MAX_FOR_FORKS: usize = 50;
 /// The wait after a warm-up that has not succeeded. Each further one doubles it.
 const FIRST_WAIT_MILLIS: u64 = 3600 * 1000;
-/// Running a whole job once more pays only if several first pushes follow.
-const MIN_REFS_PER_DAY: usize = 3;
 const MAX_SEARCHED_RUNS: usize = 1000;
 
 /// The delivery that would start a warm-up.
@@ -50,14 +45,17 @@ impl ClusterState {
         let details = attempt.details.as_ref().filter(|_| !self.rerun_options(id.job.run).is_fresh)?;
         let occasion = match work {
             WarmUpWork::Setup => setup_occasion(&run.event, details)?,
-            WarmUpWork::Job => self.job_occasion(id.job, run, details)?,
+            WarmUpWork::Job => self.whole_job_occasion(id.job, run, details)?,
         };
         let job = self.jobs.get(&id.job)?.key.to_string();
         let of_repo = format!("warm-up:{repo}:");
         let of_job = self.warm_up_prefix(id.job, work)?;
-        let key: Arc<str> = format!("{of_job}{occasion}").into();
+        // A warm-up that has given up for other jobs may be requested again.
+        let displaced = self.keys_under(&of_job).filter(|record| self.was_displaced(record)).count();
+        let key: Arc<str> = format!("{of_job}{occasion}{}", "\n".repeat(displaced)).into();
+        let is_for_forks = self.warms_up_for_forks(run);
         let limit = if run.event.trust() == TrustLevel::Fork { MAX_FOR_FORKS } else { MAX_PER_REPO };
-        // A run of the base itself is about to leave the same caches.
+        // A run of the base itself is about to leave the same snapshot, but not with the rights of a fork.
         let builds_base = |other: &Run| {
             other.outcome.is_none()
                 && other.event.git_ref == base
@@ -69,16 +67,17 @@ impl ClusterState {
             || self.is_warming_up(id.job, work)
             || self.must_delay_warm_up(&of_job)
             || !self.is_far_from_open_limits(Some(repo))
-            || self.recent_runs_of_workflow(run).any(builds_base)
+            || !is_for_forks && self.recent_runs_of_workflow(run).any(builds_base)
         {
             return None;
         }
         let setup_millis = details.setup.as_ref().map_or(0, |setup| setup.millis);
+        let warm_up = WarmUp { job, work, setup_millis, is_for_forks: is_for_forks.into() };
         let event = Event {
             git_ref: base.to_owned(),
             base_ref: run.event.base_ref.clone(),
             title: "Warm-up for new branches and pull requests".to_owned(),
-            warm_up: Some(Arc::new(WarmUp { job, work, setup_millis })).into(),
+            warm_up: Some(Arc::new(warm_up)).into(),
             ..Event::new(run.event.kind)
         };
         Some(WarmUpRequest { repo, key, event, path: Arc::clone(&run.path) })
@@ -109,12 +108,17 @@ impl ClusterState {
         self.keys_under(&prefix).any(|record| self.warm_up_outcome(record).is_none())
     }
 
-    /// Returns the start of the delivery keys of all requests for the same job and base.
+    fn warms_up_for_forks(&self, cause: &Run) -> bool {
+        self.release.has(Capability::HiddenWork) && cause.event.trust() == TrustLevel::Fork
+    }
+
+    /// Returns the start of the delivery keys of all requests for the same job, base and rights.
     fn warm_up_prefix(&self, job: JobId, work: WarmUpWork) -> Option<String> {
         let run = self.runs.get(&job.run)?;
         let base = base_of(&run.event)?;
         let key = &self.jobs.get(&job)?.key;
-        Some(format!("warm-up:{}:{base}\n{}\n{key}\n{}\n", run.repo?, run.path, work.as_str()))
+        let kind = if self.warms_up_for_forks(run) { "forks" } else { work.as_str() };
+        Some(format!("warm-up:{}:{base}\n{}\n{key}\n{kind}\n", run.repo?, run.path))
     }
 
     /// Returns None until the request has ended. One without a run counts as skipped.
@@ -123,6 +127,17 @@ impl ClusterState {
         let Some(delivery) = self.deliveries.get(&id) else { return Some(Outcome::Skipped) };
         let DeliveryState::Expanded { runs, .. } = &delivery.state else { return None };
         runs.first().and_then(|run| self.runs.get(run)).map_or(Some(Outcome::Skipped), |run| run.outcome)
+    }
+
+    /// Returns whether the request's run has ended because it had to give way to other jobs too often.
+    fn was_displaced(&self, record: &KeyRecord) -> bool {
+        let KeyTarget::Delivery(id) = record.target else { return false };
+        let Some(delivery) = self.deliveries.get(&id) else { return false };
+        let DeliveryState::Expanded { runs, .. } = &delivery.state else { return false };
+        let job = runs.first().and_then(|run| self.jobs.get(&JobId { run: *run, index: 0 }));
+        job.is_some_and(|job| {
+            *job.is_hidden && job.outcome() == Some(Outcome::Cancelled) && !job.cancel_requested
+        })
     }
 
     /// Returns whether a warm-up may start in the repository now.
@@ -135,47 +150,12 @@ impl ClusterState {
             && self.check_active(Some(repo), "a warm-up").is_ok()
     }
 
-    /// Returns the number of the day for which the work would last. Days count as for the stamps of shortcuts.
-    fn job_occasion(&self, job: JobId, run: &Run, details: &AttemptDetails) -> Option<String> {
-        let repo = run.repo.filter(|_| run.event.trust() == TrustLevel::Branch)?;
-        let has_used = |kind| details.materials.of_kind(kind).next().is_some();
-        let has_compiled = details.build_cache.stored > details.build_cache.hits;
-        let has_built_all_layers = details.layers.has_saved && !details.layers.has_restored;
-        // Release 0.5 warms a workflow's own caches too, and all nodes must make the same requests.
-        let has_missed_own_cache = !self.release.has(Capability::JobEffects)
-            && ![MaterialKind::Cache, MaterialKind::Snapshot].into_iter().any(has_used)
-            && self.has_own_compiler_cache(repo, job, run);
-        let own = self.jobs.get(&job)?;
-        // A warm-up has no secrets, and a job takes nothing that was built with others than its own.
-        if [MaterialKind::Credential, MaterialKind::Artifact].into_iter().any(has_used)
-            || !(has_compiled || has_built_all_layers || has_missed_own_cache)
-            || *own.effects != Effects::None
-            || *own.follows_effects
-            || self.secrets_for(repo, None).iter().any(|(_, secret)| secret.name == "GITHUB_TOKEN")
-        {
-            return None;
-        }
-        let day = self.now.millis_since(self.repos.get(&repo)?.created_at) / SNAPSHOT_MILLIS;
-        let events = self.recent_runs_of_workflow(run).map(|other| &other.event);
-        let refs = BTreeSet::from_iter(events.filter(|one| base_of(one).is_some()).map(|one| &one.git_ref));
-        // On its first day, nothing shows yet that a repository is quiet.
-        (day == 0 || refs.len() >= MIN_REFS_PER_DAY).then(|| day.to_string())
-    }
-
-    /// Returns whether a step such as `setup-go` caches a compiler's directory in place of Troupe, and the ref has a cache.
-    fn has_own_compiler_cache(&self, repo: RepoId, job: JobId, run: &Run) -> bool {
-        let caches_tools =
-            |spec: JobSpec| spec.steps.iter().any(|step| !step.action.cached_tools().is_empty());
-        self.repos.get(&repo).is_some_and(|repo| REUSE_SETUP.get(repo))
-            && self.job_spec(job).ok().flatten().is_some_and(caches_tools)
-            && self.caches_of(repo).any(|(_, entry)| entry.scope == run.event.git_ref)
-    }
-
-    /// Looks at the earlier requests for the same job and base.
+    /// Looks at the earlier requests for the same job, base and rights.
     fn must_delay_warm_up(&self, prefix: &str) -> bool {
         let failed =
             self.keys_under(prefix).filter(|one| self.warm_up_outcome(one) != Some(Outcome::Succeeded));
-        let failures = Vec::from_iter(failed.map(|record| record.at));
+        let failures: Vec<_> =
+            failed.filter(|one| !self.was_displaced(one)).map(|record| record.at).collect();
         self.keys_under(prefix).count() >= MAX_PER_JOB
             || failures
                 .iter()
@@ -188,7 +168,7 @@ impl ClusterState {
     }
 
     /// Returns the real runs of the last day.
-    fn recent_runs_of_workflow<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a Run> {
+    pub(crate) fn recent_runs_of_workflow<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a Run> {
         let latest = self.runs_of(run.repo, Bound::Unbounded).take(MAX_SEARCHED_RUNS);
         latest.map(|(_, other)| other).filter(move |other| {
             other.path == run.path
@@ -199,7 +179,7 @@ impl ClusterState {
 }
 
 /// Returns the branch whose caches an open pull request or an unprotected branch starts with.
-fn base_of(event: &Event) -> Option<&str> {
+pub(crate) fn base_of(event: &Event) -> Option<&str> {
     Some(event.compared_ref()).filter(|base| event.is_proposal() && base.starts_with("refs/heads/"))
 }
 

@@ -12,8 +12,11 @@ impl ClusterState {
         // An older worker would check out what a branch has today.
         let repeats_checkouts = run.rollback.is_some() && self.release.has(Capability::RecordedDeployments);
         let of_rollback = repeats_checkouts.then_some(Capability::RecordedDeployments.release());
+        // An older worker would give it the rights of its base.
+        let of_warm_up = run.event.is_warm_up_for_forks().then_some(Capability::HiddenWork.release());
 
         of_rollback
+            .max(of_warm_up)
             .max(self.old_release_needed_for(run, job))
             .filter(|needed| *needed > self.release.oldest_worker())
     }

@@ -36,6 +36,7 @@ fn job(key: &str) -> Job {
         needs_network_guard: false.into(),
         effects: Default::default(),
         has_empty_environment: false.into(),
+        is_hidden: false.into(),
         mapping: None.into(),
     };
     Job { state: JobState::Queued, ..Job::new(kind) }

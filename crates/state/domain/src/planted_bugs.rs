@@ -75,6 +75,8 @@ pub enum Rule {
     MarkedAttemptsStay,
     /// A cluster's only peer stops no job for lack of a lease.
     OnlyPeerKeepsJobs,
+    /// Hidden work stops for any job that waits for its room.
+    HiddenWorkGivesWay,
 }
 
 #[cfg(feature = "test-faults")]

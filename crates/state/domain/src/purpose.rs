@@ -17,7 +17,7 @@ pub enum RunPurpose {
     Snapshot(JobId),
     /// Repeats this attempt, to check its artifacts.
     Rebuild(AttemptId),
-    /// Runs one job of a base branch, to fill the caches for new branches and pull requests.
+    /// Runs one set-up of a base branch, to store a snapshot for new branches and pull requests.
     WarmUp(WarmUpWork),
     /// Repeats an earlier deployment with the same files. It says nothing about its commit, and no workflow follows it.
     Rollback,

@@ -253,7 +253,7 @@ impl Event {
             Resource::WritingToken | Resource::IdentityTokens => true,
             _ => false,
         });
-        // Its purpose keeps secrets from a warm-up. Its downloads must have the same keys as those of a branch.
+        // Its purpose keeps secrets from a warm-up.
         let is_kept_from_warm_up = self.warm_up.is_some()
             && matches!(
                 resource,
@@ -262,7 +262,18 @@ impl Event {
                     | Resource::OtherArtifacts
                     | Resource::NamedVolumes
             );
-        !is_withheld && !is_kept_from_shadow && !is_kept_from_warm_up && self.trust().allows(resource)
+        !is_withheld && !is_kept_from_shadow && !is_kept_from_warm_up && self.reach().allows(resource)
+    }
+
+    /// Returns the level that decides what the event's jobs can fetch. A warm-up for forks builds trusted code on trusted
+    /// machines, but reaches no more than a fork.
+    #[must_use]
+    pub fn reach(&self) -> TrustLevel {
+        if self.is_warm_up_for_forks() { TrustLevel::Fork } else { self.trust() }
+    }
+
+    fn may_use_stored_credentials(&self) -> bool {
+        !self.from_fork && !self.is_warm_up_for_forks()
     }
 
     /// Returns whether the event's runs build or follow commits that nobody with push access has seen.
@@ -463,9 +474,7 @@ impl Repo {
     #[must_use]
     pub fn credential_scope(&self, event: &Event, own: &str) -> Vec<String> {
         match &self.trust.submodules {
-            _ if event.from_fork => Vec::new(),
-            // Forks read what a warm-up has saved.
-            _ if event.warm_up.is_some() => vec![own.to_owned()],
+            _ if !event.may_use_stored_credentials() => Vec::new(),
             None => vec![names::ANY.to_owned()],
             Some(listed) => {
                 let listed = listed.iter().filter(|_| event.may_use(Resource::Submodules));
@@ -481,7 +490,7 @@ impl Repo {
         let is_listed = |users: &[String]| users.iter().any(|one| names::matches(one, user.as_str()));
         *self.shares_actions
             && match &self.trust.action_users {
-                None => !event.from_fork,
+                None => event.may_use_stored_credentials(),
                 Some(users) => {
                     event.may_use(Resource::SharedActions) && (*user == self.name || is_listed(users))
                 }

@@ -13,7 +13,7 @@ const JOB: &str = concat!(
     r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null,"#,
     r#""sizing":{"is_unsized":false,"has_idle_cpus":false,"has_fair_memory":false,"has_raised_memory":false},"closed_pools":null,"waits_since":0,"is_of_fork":false,"#,
     r#""needed_release":null,"ranks_from":0,"network":null,"needs_network_guard":false,"#,
-    r#""effects":"None","has_empty_environment":false,"follows_effects":false,"is_refused":false,"mapping":null}"#
+    r#""effects":"None","has_empty_environment":false,"follows_effects":false,"is_refused":false,"mapping":null,"is_hidden":false}"#
 );
 const RUN: &str = concat!(
     r#"{"repo":1,"number":2,"delivery":3,"rerun_of":4,"rerun_by":"bob","name":"ci","title":"T","path":"ci.yml","event":{"kind":"Push","#,

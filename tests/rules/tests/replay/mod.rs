@@ -9,6 +9,7 @@ mod old_rules;
 mod refs;
 mod releases;
 mod verdicts;
+mod warm_ups;
 mod workers;
 
 use domain::replay::Preset;

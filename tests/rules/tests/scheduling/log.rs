@@ -118,6 +118,9 @@ impl Log {
                 known = 0;
             }
         }
+        if !plan.displacements.is_empty() {
+            self.must_apply(state_machine::DisplaceHiddenWork { displacements: plan.displacements }.into());
+        }
         if !plan.placements.is_empty() {
             if !self.apply(state_machine::Place { placements: plan.placements }) {
                 self.seen.note(Fact::PlacementRefused);

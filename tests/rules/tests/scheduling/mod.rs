@@ -18,6 +18,7 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use domain::limits::MAX_BATCH;
+use domain::{Rule, lift_rule};
 use seen::{Fact, Seen};
 use world::{Workload, World};
 
@@ -47,10 +48,21 @@ fn histories_with_faults_keep_every_property() {
     let mut seen = Seen::default();
     let histories = for_seeds(1, |seed| seen.add(&World::play(seed, 1 + seed % 6).seen));
     for_seeds(8, |seed| seen.add(&World::play_with(Workload::Events, seed, 1 + seed % 6).seen));
+    for_seeds(8, |seed| seen.add(&World::play_with(Workload::Snapshots, seed, 1 + seed % 6).seen));
     println!("{histories} histories: {seen:?}");
     if histories >= SEEDS_FOR_ALL_FACTS {
         seen.assert_all_happened();
     }
+}
+
+#[test]
+fn hidden_work_that_keeps_its_room_is_found() {
+    lift_rule(Some(Rule::HiddenWorkGivesWay));
+    let play = |seed| catch_unwind(|| World::play_with(Workload::Snapshots, seed, 1)).err();
+
+    let panic = (0..20).find_map(play).expect("no history has shown the fault");
+    let message = panic.downcast_ref::<String>().expect("a message");
+    assert!(message.contains("waits for hidden work"), "{message}");
 }
 
 /// The planner's sets of nodes have words of 64 bits.

@@ -21,6 +21,7 @@ facts! {
     AtClusterLimit AtGroupLimit AtRepoLimit AtLabelLimit AtRateLimit AtOpenLimit AtPreemptionBudget
     OvertakenBeforeDue OvertakenAtLimit OvertakenByReservation OvertakenBesideReservation ReservationServed
     WaitsForNode WaitsForLimit WaitsForRoom WaitsWithReservation WaitsForCandidate
+    HiddenPlacement Displacement
 }
 
 #[derive(Debug, Default)]

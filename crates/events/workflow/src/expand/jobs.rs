@@ -111,7 +111,7 @@ pub(super) struct RunBuilder<'a> {
     converted: HashMap<(String, String), Rc<ConvertedJob>>,
     /// Caches each called workflow, or its error, by the value of `uses`.
     called: HashMap<String, Rc<Result<Workflow, CallError>>>,
-    /// Set for a warm-up: a run that only prepares the caches or the set-up of one job. Only that job is expanded.
+    /// Set for a warm-up: a run that only runs the set-up of one job. Only that job is expanded.
     pub(super) warm_up: Option<WarmUp>,
 }
 
@@ -221,8 +221,8 @@ impl<'a> RunBuilder<'a> {
             }
 
             // The jobs that this one needs do not run. The contexts pretend that they have succeeded without outputs.
-            let contexts = warm_up::admit(job, scope.workflow, scope.contexts, wanted.work)
-                .map_err(|diagnostic| scope.error(diagnostic))?;
+            let contexts =
+                warm_up::admit(job, scope.contexts, wanted).map_err(|diagnostic| scope.error(diagnostic))?;
             return self.expand_matrix(index, job, &WorkflowScope { contexts: &contexts, ..*scope });
         }
 

@@ -1,6 +1,6 @@
 //! Decides whether an event starts a workflow, by the triggers under the workflow's key `on`.
 
-use domain::{Event, EventKind, WarmUpWork};
+use domain::{Event, EventKind};
 
 use super::ExpansionInput;
 use crate::contexts;
@@ -31,14 +31,14 @@ pub(super) fn why_not_triggered(
     if event.is_trial() {
         return Ok(None);
     }
-    // The warm-up of a set-up only installs tools, so the filters need not hold for it.
-    if event.warm_up_work() == Some(WarmUpWork::Setup) && workflow.on.iter().any(is_for_event) {
+    // A warm-up only installs tools, so the filters need not hold for it.
+    if event.warm_up.is_some() && workflow.on.iter().any(is_for_event) {
         return Ok(None);
     }
 
     // Finding the changed paths is expensive, so ask only if a filter needs them.
     let filters_paths = workflow.on.iter().any(|trigger| is_for_event(trigger) && has_path_filter(trigger));
-    let changed = if filters_paths && event.warm_up.is_none() { (input.changed)(path) } else { None };
+    let changed = if filters_paths { (input.changed)(path) } else { None };
 
     let action = contexts::text_at(payload, &["action"]);
     let git_ref = ref_for_filters(event, payload);
@@ -74,10 +74,6 @@ fn ref_for_filters(event: &Event, payload: &Value) -> String {
         // Branch filters apply to the branch of the run that caused this event.
         EventKind::WorkflowRun => {
             format!("refs/heads/{}", contexts::text_at(payload, &["workflow_run", "head_branch"]))
-        }
-        _ if event.warm_up.is_some() => {
-            let (checked_out_ref, _) = event.ref_and_commit();
-            checked_out_ref.to_owned()
         }
         _ => event.git_ref.clone(),
     }

@@ -154,7 +154,7 @@ impl DeliveryReader<'_> {
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers, is_late })
     }
 
-    /// Reads the files for a warm-up, which is a run that only prepares a branch's caches or set-up for later
+    /// Reads the files for a warm-up, which is a run that only stores a snapshot of a branch's set-up for later
     /// runs. It uses the base branch's newest commit, and nothing of the run that asked for it.
     async fn read_warm_up(&self) -> Result<ExpansionInputs, ExpansionError> {
         let Self { sources, mirrors, delivery, repo, .. } = *self;

@@ -60,11 +60,12 @@ mod tests {
         let text = format!(
             "on: {on}\njobs:\n  lint: {{ {rest} }}\n  gate: {{ environment: live, {rest} }}\n  test: {{ {keys} {rest} }}\n"
         );
+        let warm_up = WarmUp { job: key.to_owned(), work, setup_millis: 0, is_for_forks: false.into() };
         let mut event = Event {
             git_ref: MAIN.to_owned(),
             base_ref: MAIN.to_owned(),
             commit: "a".repeat(40),
-            warm_up: Some(Arc::new(WarmUp { job: key.to_owned(), work, setup_millis: 0 })).into(),
+            warm_up: Some(Arc::new(warm_up)).into(),
             ..Event::new(kind)
         };
         let facts = RunFacts::default();
@@ -86,36 +87,34 @@ mod tests {
     }
 
     #[test]
-    fn job_runs_whole_only_where_that_is_safe() {
+    fn set_up_runs_unless_the_base_rules_its_job_out() {
         for (keys, key, wanted) in [
-            ("", "test", [true, true]),
-            ("", "added", [false, false]),
-            ("strategy: { matrix: { v: [1, 2] } },", "test (2)", [true, true]),
-            ("strategy: { matrix: { v: [1, 2] } },", "test (3)", [false, false]),
-            ("needs: lint, if: \"github.event_name == 'pull_request'\",", "test", [true, true]),
-            ("if: '!github.event.pull_request.draft',", "test", [true, true]),
-            ("if: false,", "test", [false, false]),
-            ("if: \"github.ref == 'refs/heads/main'\",", "test", [true, false]),
-            ("needs: lint, if: \"needs.lint.outputs.code == 'true'\",", "test", [true, false]),
-            ("needs: gate,", "test", [true, false]),
-            ("concurrency: database,", "test", [true, false]),
-            ("concurrency: 'ci-${{ github.ref }}',", "test", [true, true]),
+            ("", "test", true),
+            ("", "added", false),
+            ("strategy: { matrix: { v: [1, 2] } },", "test (2)", true),
+            ("strategy: { matrix: { v: [1, 2] } },", "test (3)", false),
+            ("needs: lint, if: \"github.event_name == 'pull_request'\",", "test", true),
+            ("if: '!github.event.pull_request.draft',", "test", true),
+            ("if: false,", "test", false),
+            ("if: \"github.ref == 'refs/heads/main'\",", "test", true),
+            ("needs: lint, if: \"needs.lint.outputs.code == 'true'\",", "test", true),
+            ("needs: gate,", "test", true),
+            ("concurrency: database,", "test", true),
         ] {
             let on = "{ pull_request: { branches: [main], paths: [src] } }";
-            let found = [Setup, Job].map(|work| runs(EventKind::PullRequest, on, keys, key, work));
-            assert_eq!(found, wanted, "{keys} {key}");
+            assert_eq!(runs(EventKind::PullRequest, on, keys, key, Setup), wanted, "{keys} {key}");
         }
     }
 
     #[test]
-    fn branch_cannot_start_a_workflow_that_the_base_keeps_for_itself() {
-        for (on, wanted) in [
-            ("push", [true, true]),
-            ("{ push: { branches-ignore: [main] } }", [true, true]),
-            ("{ push: { branches: [main] } }", [true, false]),
-            ("release", [false, false]),
-        ] {
-            assert_eq!([Setup, Job].map(|work| runs(EventKind::Push, on, "", "test", work)), wanted, "{on}");
+    fn set_up_needs_only_a_trigger_for_its_kind_of_event() {
+        for (on, wanted) in [("push", true), ("{ push: { branches: [main] } }", true), ("release", false)] {
+            assert_eq!(runs(EventKind::Push, on, "", "test", Setup), wanted, "{on}");
         }
+    }
+
+    #[test]
+    fn whole_job_that_an_earlier_release_asks_for_gets_no_run() {
+        assert!(!runs(EventKind::PullRequest, "pull_request", "", "test", Job));
     }
 }

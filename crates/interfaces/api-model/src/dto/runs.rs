@@ -160,7 +160,7 @@ pub struct RunView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("pattern" = JOB_ID))]
     pub snapshot_of: Option<String>,
-    /// For a run that only fills the caches of a base branch, what it runs: `setup` or `job`. Its number is 0, and lists leave it out.
+    /// For a run that only stores a snapshot for a base branch, what it runs: `setup`. Earlier releases also had `job`. Its number is 0, and lists leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     pub warm_up: Option<String>,

@@ -220,7 +220,7 @@ impl<'a> RunPage<'a> {
                 p.notice.cancelled { span { b { (job_name(job)) " was rejected: " } (self.reason(id).unwrap_or_default()) } }
             }
             @if view.failing && !queries.is_rejected_run(self.id) { p.notice.failed { "A job has failed, so this run can no longer succeed." } }
-            @if view.warm_up.is_some() { p.notice.running { "This is a warm-up. It fills the caches for new branches and pull requests, and reports no result." } }
+            @if view.warm_up.is_some() { p.notice.running { "This is a warm-up. It stores a snapshot of the set-up for new branches and pull requests, and reports no result." } }
             @if let Some(rollback) = &view.rollback {
                 p.notice.running { span {
                     "This is a rollback of " (rollback.environment) " to " a href={ "/jobs/" (rollback.to) } { "an earlier deployment" }

@@ -109,7 +109,7 @@ pub async fn read(node: &NodeServices, job: JobId, rules: NetworkRules) -> Resul
     let known_hosts =
         if rules.0.iter().any(NetworkRule::allows_public) { known_hosts(node, job) } else { Vec::new() };
     let takes_machine_answers =
-        node.replica.view().runs().get(&job.run).is_some_and(|run| run.event.trust() >= TrustLevel::Branch);
+        node.replica.view().runs().get(&job.run).is_some_and(|run| run.event.reach() >= TrustLevel::Branch);
     Ok(Settings { rules, known_hosts, proxies, takes_machine_answers })
 }
 

@@ -15,8 +15,10 @@ pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
 }
 
 pub(super) fn warm_up_notice(event: &Event) -> String {
+    let rights =
+        if event.is_warm_up_for_forks() { "only the rights of a fork" } else { "no secrets and no token" };
     format!(
-        "this run is a warm-up: it fills the caches of {}, and gets no secrets and no token",
+        "this run is a warm-up: it stores a snapshot of the set-up on {}, and gets {rights}",
         event.git_ref
     )
 }

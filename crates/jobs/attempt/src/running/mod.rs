@@ -145,7 +145,10 @@ async fn run_to_end(mut owned: RunningAttempt, machine: &dyn MachineLifecycle) -
     if conclusion.outcome == Outcome::Cancelled
         && let Some(by) = preempted_by(running).await
     {
-        let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
+        let line = match running.inputs.is_builder {
+            true => format!("stopped, because job {by} waits for this room"),
+            false => format!("preempted by job {by}, which has a higher priority; this job will run again"),
+        };
         running.log.write_message(0, &line).await;
     }
     Box::pin(results::store(owned, conclusion)).await

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::error::with_context;
+use domain::{RunPurpose, WarmUpWork};
 use traced::{blocking, spawn_blocking};
 
 use crate::attempt_state::network_watch::AttemptNetwork;
@@ -34,6 +35,10 @@ impl RunningAttempt {
         let attempt = task.attempt;
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
         let state = node.replica.view();
+        if state.purpose(attempt.job.run) == RunPurpose::WarmUp(WarmUpWork::Job) {
+            return Err(AttemptError::WarmUpOfWholeJob);
+        }
+
         let current_variables = variables::of_job(&state, attempt.job);
         let own = directories.clone();
         let variables = blocking(move || {

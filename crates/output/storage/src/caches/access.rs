@@ -9,7 +9,8 @@ use domain::{
     Timestamp, TrustLevel, WarmUpWork,
 };
 
-const WARM_UP_PREFIX: &str = "warm-up/";
+/// Begins the scope of the snapshots that were built with the rights of a fork.
+const FORKS_PREFIX: &str = "forks/";
 
 /// Why a job may not save caches.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -57,6 +58,8 @@ impl CacheAccess {
         let save = match stated {
             Some(mode) if !mode.saves() => Err(SaveDenied::Mode(mode)),
             _ if event.is_trial() => Err(SaveDenied::Trial),
+            // A node of release 0.6 may still run a whole job.
+            _ if event.warm_up_work() == Some(WarmUpWork::Job) => Err(SaveDenied::WarmUp),
             _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
             // An explicit `cache-mode` allows saving, as on GitHub. This is safe because more trusted runs
             // never restore these caches.
@@ -79,11 +82,11 @@ impl CacheAccess {
         let is_merged = event.builds_merged_pull_request();
         let scopes = [if is_merged { "" } else { own_scope }, &event.base_ref, default_ref].into_iter();
         let refs = scopes.filter(|scope| mode.restores() && !scope.is_empty());
-        let warm_scope_of = |git_ref: &str| format!("{prefix}{WARM_UP_PREFIX}{git_ref}");
+        let forks_scope_of = |git_ref: &str| format!("{prefix}{FORKS_PREFIX}{git_ref}");
         let mut scopes = Vec::new();
         for git_ref in refs {
+            scopes.extend((event.reach() < TrustLevel::Branch).then(|| forks_scope_of(git_ref)));
             scopes.push(scope_of(git_ref));
-            scopes.extend(event.takes_warm_ups().then(|| warm_scope_of(git_ref)));
         }
         // Less trusted runs save under a protected ref too, for the runs of their own kind.
         let is_into_protected = is_merged && event.privilege() == TrustLevel::ProtectedRef;
@@ -95,9 +98,10 @@ impl CacheAccess {
         Self {
             repo,
             level,
-            own_scope: match event.warm_up_work() {
-                Some(WarmUpWork::Job) => warm_scope_of(own_scope),
-                _ => scope_of(own_scope),
+            own_scope: if event.is_warm_up_for_forks() {
+                forks_scope_of(own_scope)
+            } else {
+                scope_of(own_scope)
             },
             scopes,
             protected_scopes,
@@ -167,11 +171,7 @@ impl CacheAccess {
                 writer == TrustLevel::ProtectedRef
                     || self.level.restores_from(writer) && !self.protected_scopes.contains(&entry.scope)
             });
-            // Release 0.5 has saved such caches.
-            let is_invented = entry.has_key_of_workflow()
-                && entry.scope.trim_start_matches("shadow/").starts_with(WARM_UP_PREFIX)
-                && !is_lifted(Rule::WarmUpsKeepOffKeys);
-            is_trusted && !is_invented && distance(entry).is_some() && state.is_cache_available(entry)
+            is_trusted && distance(entry).is_some() && state.is_cache_available(entry)
         };
         let mut found: Vec<_> =
             state.caches_of(self.repo).map(|(_, entry)| entry).filter(is_restorable).collect();
@@ -371,19 +371,41 @@ mod tests {
         assert_eq!(find(&state, &push, &["a-2", "a-"]), None);
     }
 
+    fn warm_up(work: WarmUpWork, is_for_forks: bool) -> Event {
+        let wanted = domain::WarmUp {
+            job: "test".to_owned(),
+            work,
+            setup_millis: 0,
+            is_for_forks: is_for_forks.into(),
+        };
+        Event { warm_up: Some(std::sync::Arc::new(wanted)).into(), ..event(EventKind::Push, MAIN, "") }
+    }
+
     #[test]
-    fn caches_of_a_warm_up_serve_pull_requests_but_not_the_base_or_a_tag() {
-        let push = event(EventKind::Push, MAIN, "");
-        let wanted = domain::WarmUp { job: "test".to_owned(), work: WarmUpWork::Job, setup_millis: 0 };
-        let warm_up = Event { warm_up: Some(std::sync::Arc::new(wanted)).into(), ..push.clone() };
-        let access = CacheAccess::new(&state(&[]), REPO, &warm_up, None);
-        let layers = CacheEntry { version: CacheEntry::LAYERS, ..entry(access.own_scope(), "a", 1) };
-        let state = state(&[layers, entry(access.own_scope(), "own key", 2)]);
+    fn snapshot_for_forks_serves_only_outsiders() {
+        let for_forks = warm_up(WarmUpWork::Setup, true);
+        let access = CacheAccess::new(&state(&[]), REPO, &for_forks, None);
+        let state = state(&[entry(access.own_scope(), "a", 1)]);
+
         let request = event(EventKind::PullRequest, "refs/pull/7/head", MAIN);
-        let tag = event(EventKind::Push, "refs/tags/v1", "");
-        let count = |event| CacheAccess::new(&state, REPO, event, None).restorable(&state).len();
-        assert_eq!([&request, &push, &tag].map(count), [1, 0, 0]);
-        assert_eq!(find(&state, &request, &["own key"]), None);
+        let fork = Event { from_fork: true, verified: None.into(), ..request.clone() };
+        let comment = event(EventKind::IssueComment, MAIN, "");
+        let count = |event: &Event| CacheAccess::new(&state, REPO, event, None).restorable(&state).len();
+        assert_eq!([&fork, &comment, &for_forks].map(count), [1; 3]);
+        assert_eq!(
+            [&request, &event(EventKind::Push, MAIN, ""), &warm_up(WarmUpWork::Setup, false)].map(count),
+            [0; 3]
+        );
+    }
+
+    #[test]
+    fn warm_up_of_a_whole_job_saves_nothing_and_what_it_once_saved_is_not_used() {
+        let state = state(&[entry("warm-up/refs/heads/main", "a", 1)]);
+        let request = event(EventKind::PullRequest, "refs/pull/7/head", MAIN);
+        assert!(CacheAccess::new(&state, REPO, &request, None).restorable(&state).is_empty());
+
+        let access = CacheAccess::new(&state, REPO, &warm_up(WarmUpWork::Job, false), None);
+        assert_eq!(access.check_save(), Err(SaveDenied::WarmUp));
     }
 
     /// Row 29.

@@ -77,15 +77,15 @@ impl fmt::Display for ReachedLimit {
 }
 
 /// Usage that counts towards limits but is not in the state's counters yet: reservations and planned
-/// placements. Holds the numbers of jobs and of starts for each scope.
+/// placements. Holds the numbers of jobs and of starts for each scope. Jobs that are about to stop count negatively.
 #[derive(Debug, Clone, Default)]
-pub struct PlannedUsage(BTreeMap<Scope, (u32, u32)>);
+pub struct PlannedUsage(BTreeMap<Scope, (i32, u32)>);
 
 impl PlannedUsage {
     pub fn add(&mut self, scopes: impl Iterator<Item = (Scope, Limits)>, jobs: i32, starts: u32) {
         for (scope, _) in scopes {
             let planned = self.0.entry(scope).or_default();
-            *planned = (planned.0.saturating_add_signed(jobs), planned.1 + starts);
+            *planned = (planned.0 + jobs, planned.1 + starts);
         }
     }
 }
@@ -106,6 +106,17 @@ impl ClusterState {
             .iter()
             .filter(|(_, limits)| limits.jobs_at_once.or(limits.starts_per_minute).is_some());
         own.cloned().chain(self.label_limits(labels))
+    }
+
+    /// Returns the usage with which limits are judged as if no hidden work ran.
+    #[must_use]
+    pub fn discount_for_hidden_work(&self) -> PlannedUsage {
+        let mut usage = PlannedUsage::default();
+        for ((.., id), _) in self.tally.hidden.iter() {
+            let Some(job) = self.jobs.get(id) else { continue };
+            usage.add(self.start_limits(&self.tenant(self.repo_of(id.run)), &job.labels), -1, 0);
+        }
+        usage
     }
 
     /// Like [`Self::reached_limit`], but counts other jobs that have a reservation as running.
@@ -146,9 +157,9 @@ impl ClusterState {
     ) -> Option<ReachedLimit> {
         self.start_limits(tenant, labels).find_map(|(scope, limits)| {
             let (jobs, starts) = planned.0.get(&scope).copied().unwrap_or_default();
-            if let Some(limit) =
-                limits.jobs_at_once.filter(|limit| self.tally.count(&scope).active + jobs >= *limit)
-            {
+            let is_reached =
+                |limit: &u32| self.tally.count(&scope).active.saturating_add_signed(jobs) >= *limit;
+            if let Some(limit) = limits.jobs_at_once.filter(is_reached) {
                 return Some(ReachedLimit { scope, kind: LimitKind::JobsAtOnce, limit });
             }
             let limit = limits.starts_per_minute?;

@@ -17,6 +17,8 @@ pub struct Tally {
     pub(crate) scopes: Tree<Scope, JobCount>,
     /// The jobs that may be preempted.
     pub preemptible: Tree<VictimKey, NodeId>,
+    /// The hidden jobs that occupy a node.
+    pub hidden: Tree<VictimKey, NodeId>,
     /// The queued jobs that have an approval or are part of a rollback. Only they can claim the next free slot.
     pub approved_or_rollback: Tree<JobId, ()>,
     /// Caches each repository's share and limits from the policy. Covers at least the repositories with open
@@ -68,17 +70,16 @@ impl Tally {
         self.nodes.get(&node).unwrap_or(&NOTHING)
     }
 
-    /// Adds a job's resources to its node's usage, or subtracts them. Also updates the index of preemptible
-    /// jobs.
+    /// Adds a job's resources to its node's usage, or subtracts them. Also updates the indexes of preemptible
+    /// and hidden jobs.
     pub fn count_resources(&mut self, sign: Sign, id: JobId, job: &Job) {
         self.nodes.upsert(&job.node, |used| used.change(sign, &Amount::required_by(job)));
         // Only first attempts can be preempted, so that every job finishes.
         if job.requirements().preemptible && job.attempts == 1 {
-            let key = job.victim_key(id);
-            match sign {
-                Sign::Plus => self.preemptible.insert(key, job.node),
-                Sign::Minus => self.preemptible.remove(&key),
-            };
+            update_victims(&mut self.preemptible, sign, id, job);
+        }
+        if *job.is_hidden {
+            update_victims(&mut self.hidden, sign, id, job);
         }
     }
 
@@ -91,6 +92,15 @@ impl Tally {
         is_within(self, other)
             && is_within(other, self)
             && self.preemptible.iter().eq(other.preemptible.iter())
+            && self.hidden.iter().eq(other.hidden.iter())
             && self.approved_or_rollback.iter().eq(other.approved_or_rollback.iter())
     }
+}
+
+fn update_victims(victims: &mut Tree<VictimKey, NodeId>, sign: Sign, id: JobId, job: &Job) {
+    let key = job.victim_key(id);
+    match sign {
+        Sign::Plus => victims.insert(key, job.node),
+        Sign::Minus => victims.remove(&key),
+    };
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use domain::{
     ANY_WORKFLOW, Condition, Effects, Event, EventKind, NewJob, NewRun, RefClass, RepoId, TrustLevel,
-    WarmUpWork,
 };
 
 use super::hints::text_hash;
@@ -48,10 +47,9 @@ impl ClusterState {
     pub(super) fn order_targets(&self, repo: RepoId, event: &Event, run: &NewRun) -> Vec<u64> {
         let effects = run.jobs.iter().map(|job| *job.effects).max().unwrap_or_default();
         let has_sign = effects != Effects::None || filters_own_changes(event, run);
-        // A warm-up joins no group and has no follower, so only its steps count. With a target, it gets no run.
-        if let Some(work) = event.warm_up_work() {
-            let may_publish = work == WarmUpWork::Job && has_sign;
-            return Vec::from_iter(may_publish.then(|| text_hash(&run.path)));
+        // A warm-up runs only a set-up, joins no group and has no follower.
+        if event.warm_up.is_some() {
+            return Vec::new();
         }
         let mut targets = self.possible_targets(repo, event, run, has_sign);
         let is_clear = effects == Effects::Likely || has_deployment_settings(run);

@@ -5,6 +5,7 @@
 mod migration;
 mod options;
 mod repetition;
+mod warm_ups;
 mod workers;
 
 pub use migration::{DefaultsChange, NO_BRANCH, find_preset, kept_options, replaced_options};

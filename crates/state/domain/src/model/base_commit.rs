@@ -21,10 +21,11 @@ impl Event {
         is_change && self.privilege() < TrustLevel::ProtectedRef
     }
 
-    /// Returns whether the event's jobs may use what a warm-up has built as for a pull request.
+    /// Returns whether the event's jobs may use the snapshot of a warm-up. That makes up its event, so the jobs of
+    /// protected refs build their own.
     #[must_use]
     pub fn takes_warm_ups(&self) -> bool {
-        self.warm_up.is_some() || self.is_proposal()
+        self.warm_up.is_some() || self.is_proposal() || self.trust() == TrustLevel::OutsideEvent
     }
 
     /// Returns the commit of the compared ref with which the event's commit was merged, or from which it has branched.

@@ -42,14 +42,6 @@ impl CacheEntry {
     pub const SPLIT_LAYERS: [u8; 32] = *b"troupe Docker layers, format two";
     pub const LAYER: [u8; 32] = *b"troupe Docker layer, of format 2";
 
-    /// Returns whether a workflow has chosen the key, so that nothing ties it to the contents.
-    #[must_use]
-    pub fn has_key_of_workflow(&self) -> bool {
-        !self.is_layer_set()
-            && ![Self::SEGMENT, Self::SNAPSHOT_MANIFEST, Self::SNAPSHOT_FILES, Self::LAYER]
-                .contains(&self.version)
-    }
-
     /// Returns whether the entry stands for all layers that one job has kept.
     #[must_use]
     pub fn is_layer_set(&self) -> bool {

@@ -139,6 +139,8 @@ split_record! {
     /// Whether an environment has refused this job, or a member of this group. `may_fail` does not excuse that.
     own is_refused: SinceFormat<6, bool>,
     shared mapping: SinceFormat<6, Option<Arc<crate::JobMapping>>>,
+    /// Whether the job only builds a snapshot. Nobody has asked for it, so it gives way to every other job.
+    shared is_hidden: SinceFormat<7, bool>,
 }
 
 impl JobDefinition {

@@ -102,13 +102,20 @@ pub fn demand(state: &ClusterState, absences: &UnavailableNodes, now: Timestamp)
     // No room ever grows, so each shape goes on where it last found one.
     let mut cursors = BTreeMap::new();
     let mut planned = PlannedUsage::default();
+    // Hidden work gives way at a limit, so it keeps no other job from getting a machine.
+    let mut planned_without_hidden = state.discount_for_hidden_work();
     let mut waiting =
         VecDeque::from_iter(state.turns_with_expedited_first().take(MAX_JOBS).map(|turn| (turn.job, false)));
     while let Some((id, was_put_off)) = waiting.pop_front() {
         let Some(job) = state.jobs.get(&id) else { continue };
+        if *job.is_hidden && !was_put_off {
+            waiting.push_back((id, true));
+            continue;
+        }
         let tenant = state.tenant(state.repo_of(id.run));
         let wanted = Amount::required_by(job);
-        if state.reached_limit(&tenant, &job.labels, &planned, now.max(state.now)).is_some() {
+        let usage = if *job.is_hidden { &planned } else { &planned_without_hidden };
+        if state.reached_limit(&tenant, &job.labels, usage, now.max(state.now)).is_some() {
             continue;
         }
         let cursor = cursors.entry(shape_key(job)).or_insert(0);
@@ -134,6 +141,9 @@ pub fn demand(state: &ClusterState, absences: &UnavailableNodes, now: Timestamp)
         room.take(job, &wanted);
         demand.of(room).unmet_jobs += u32::from(!room.is_real);
         planned.add(state.start_limits(&tenant, &job.labels), 1, 1);
+        if !*job.is_hidden {
+            planned_without_hidden.add(state.start_limits(&tenant, &job.labels), 1, 1);
+        }
     }
     for room in rooms.iter().filter(|room| !room.is_empty) {
         demand.of(room).wanted += 1;

@@ -34,6 +34,10 @@ impl QueueLine {
         self.jobs.leaf_from(Bound::Excluded(turn))
     }
 
+    pub(super) fn jobs(&self) -> impl Iterator<Item = JobId> {
+        self.jobs.iter().map(|(turn, ())| turn.job)
+    }
+
     pub(super) fn last(&self) -> Turn {
         self.jobs.iter().next_back().map_or(self.first, |(turn, ())| *turn)
     }

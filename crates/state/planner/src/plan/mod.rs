@@ -25,12 +25,14 @@ use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
 use domain::{NodeId, Timestamp};
-use state_machine::{Command, Place, Placement, Reserve};
+use state_machine::{Command, DisplaceHiddenWork, Displacement, Place, Placement, Reserve};
 
 #[must_use]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub reservations: Vec<Reserve>,
+    /// The hidden work that must stop for waiting jobs.
+    pub displacements: Vec<Displacement>,
     /// In the order in which the jobs were served. At most [`domain::limits::MAX_BATCH`].
     pub placements: Vec<Placement>,
 }
@@ -38,14 +40,16 @@ pub struct Plan {
 impl Plan {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.reservations.is_empty() && self.placements.is_empty()
+        self.reservations.is_empty() && self.displacements.is_empty() && self.placements.is_empty()
     }
 
     /// Returns the commands to propose, in order. All of them succeed if the state has not changed since
     /// planning.
     pub fn commands(self) -> impl Iterator<Item = Command> {
         let place = (!self.placements.is_empty()).then_some(Place { placements: self.placements }.into());
-        self.reservations.into_iter().map(Command::from).chain(place)
+        let displacements = self.displacements;
+        let displace = (!displacements.is_empty()).then_some(DisplaceHiddenWork { displacements }.into());
+        self.reservations.into_iter().map(Command::from).chain(displace).chain(place)
     }
 }
 

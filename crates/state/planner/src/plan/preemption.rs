@@ -73,7 +73,7 @@ pub(super) fn find_victims(
 
 /// Returns only the jobs that must be preempted, and spares the most valuable jobs first. `free` is what the
 /// node would have free if all of `jobs` were preempted.
-fn minimal_victims(mut free: Amount, jobs: &[(JobId, Amount)], wanted: &Amount) -> Vec<JobId> {
+pub(super) fn minimal_victims(mut free: Amount, jobs: &[(JobId, Amount)], wanted: &Amount) -> Vec<JobId> {
     let mut victims = Vec::new();
     for (id, amount) in jobs.iter().rev() {
         let rest = free.minus(amount);

@@ -1,8 +1,10 @@
 //! Builds one plan: decides which queued jobs go to which nodes.
 //!
 //! Expedited jobs come first, then jobs with a reservation, then starving jobs, then all others in fair-share order.
+//! Hidden work gets what is left.
 //!
 //! - An *expedited* job is an approved deployment or a rollback. It takes no turn in its line.
+//! - *Hidden* work builds snapshots. Any other job *displaces* it, and it reserves nothing.
 //! - A *share* is a group of jobs that the queue treats fairly against other such groups.
 //! - A *shape* is what a job requires of a node. Its `example` is any one job of that shape.
 //! - A *line* has the queued jobs of one repository and one shape. Only its first job is considered.
@@ -23,6 +25,7 @@
 //! In this file, `node` is a position in the [`NodeIndex`], and `line` is a position in the [`TurnOrder`].
 
 mod expedited;
+mod hidden_work;
 
 use std::collections::BTreeMap;
 
@@ -39,6 +42,7 @@ use super::preemption::{find_victims, preemptible_below, preemptible_on_node};
 use super::shapes::{ShapeId, Shapes};
 use super::turns::{QueuedJob, TurnOrder};
 use super::{Plan, Planner};
+use hidden_work::{HiddenJob, running_hidden_jobs};
 
 /// How long a job must have been queued before it may reserve capacity against other shares. A reservation
 /// costs a log entry and leaves capacity idle, which is not worthwhile for a short wait.
@@ -67,6 +71,8 @@ struct Round<'a> {
     failed_victim_searches: BTreeMap<ShapeId, i8>,
     /// How many jobs this plan preempts.
     victim_count: usize,
+    /// The hidden jobs that occupy a node, in the order in which they are displaced.
+    hidden: Vec<HiddenJob<'a>>,
     /// The placed jobs, each with the line that it comes from.
     placed_from: Vec<(JobId, LineId)>,
     plan: Plan,
@@ -88,6 +94,7 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
         state,
         now,
         turns: TurnOrder::new(state, lines, &expedited, shapes, nodes, now),
+        hidden: running_hidden_jobs(state, nodes),
         nodes,
         shapes,
         chooser: NodeChooser::new(state, locality),
@@ -108,11 +115,13 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
         round.serve_out_of_turn();
     }
     while !round.is_full()
-        && (round.nodes.has_a_free_slot() || round.may_preempt())
+        && (round.nodes.has_a_free_slot() || round.may_preempt() || round.may_displace())
         && let Some(line) = round.turns.first()
     {
         round.serve_line(line);
     }
+    round.free_single_job_machines(lines);
+    round.serve_hidden_lines();
 
     let Round { placed_from, plan, .. } = round;
     // These jobs leave the queue next. Remembering their lines saves the next plan a lookup for each.
@@ -162,19 +171,26 @@ impl<'a> Round<'a> {
         Some(QueuedJob { turn: state.turn_of(id)?, repo, shape, tenant: state.tenant(repo) })
     }
 
-    /// Tries to place a job that has a reservation, on any node, or else to preempt jobs for it. If neither
-    /// works, the reservation stays.
+    /// Tries to place a job that has a reservation, on any node, or else to stop other jobs for it. The
+    /// reservation stays until the job is placed.
     fn serve_reserved(&mut self, job: &QueuedJob, reserved_node: usize) {
         // The job's own reservation must not stand in its way.
         self.release_capacity(job, reserved_node);
 
-        if self.is_within_limits(job) {
-            if let Some((node, record)) = self.choose_node(job) {
-                return self.place(job, node, record);
+        if self.is_within_limits(job)
+            && let Some((node, record)) = self.choose_node(job)
+        {
+            return self.place(job, node, record);
+        }
+
+        if let Some(node) = self.displace_for(job) {
+            if node != reserved_node {
+                self.nodes.adjust_free(node, Sign::Minus, &self.shapes.get(job.shape).amount);
             }
-            if let Some((node, victims)) = self.new_victims_for(job, reserved_node) {
-                return self.reserve(job, node, ReservationKind::Preempting(victims));
-            }
+        } else if self.is_within_limits(job)
+            && let Some((node, victims)) = self.new_victims_for(job, reserved_node)
+        {
+            return self.reserve(job, node, ReservationKind::Preempting(victims));
         }
 
         self.hold_capacity(job, reserved_node);
@@ -229,20 +245,27 @@ impl<'a> Round<'a> {
         job.turn.due <= self.now
     }
 
-    /// Handles the line's first job: places it, preempts jobs for it, or blocks the line.
+    /// Handles the line's first job: places it, stops other jobs for it, or blocks the line.
     fn serve_line(&mut self, line: usize) {
         let job = self.turns.head(line).clone();
-        if !self.is_within_limits(&job) {
-            self.turns.block(line);
-            return;
-        }
+        let is_within_limits = self.is_within_limits(&job);
 
-        if let Some((node, record)) = self.choose_node(&job) {
+        if is_within_limits && let Some((node, record)) = self.choose_node(&job) {
             // If a skipped job gets the node instead, this job keeps its turn and is served again.
             if !self.reserve_for_skipped_job(node, &job.tenant.share) {
                 self.place(&job, node, record);
                 self.turns.advance(line);
             }
+            return;
+        }
+
+        if self.claim_hidden_room(&job) {
+            self.turns.advance(line);
+            return;
+        }
+
+        if !is_within_limits {
+            self.turns.block(line);
             return;
         }
 

@@ -24,9 +24,10 @@ type ShapeKey = (
     Option<Release>,
     bool,
     Option<Expression>,
+    bool,
 );
 
-/// Jobs with the same key fit on the same nodes.
+/// Jobs with the same key fit on the same nodes, and are all hidden or all not.
 pub(super) fn shape_key(job: &JobDefinition) -> ShapeKey {
     (
         job.resources.cpu_millis,
@@ -39,6 +40,7 @@ pub(super) fn shape_key(job: &JobDefinition) -> ShapeKey {
         *job.needed_release,
         *job.needs_network_guard,
         job.pool_condition().cloned(),
+        *job.is_hidden,
     )
 }
 

@@ -45,6 +45,8 @@ pub(super) struct TurnOrder<'a> {
     /// These jobs are served before the lines.
     expedited: BTreeSet<JobId>,
     lines: Vec<Cursor<'a>>,
+    /// The lines of hidden work. They get no turn until [`Self::add_hidden_lines`] is called.
+    hidden: Vec<usize>,
     shares: Vec<Share>,
     share_of: BTreeMap<Scope, usize>,
     /// The shares that still have unblocked lines, sorted by rank. The earlier first job wins a tie.
@@ -66,6 +68,7 @@ impl<'a> TurnOrder<'a> {
             state,
             expedited: expedited.iter().map(|turn| turn.job).collect(),
             lines: Vec::with_capacity(lines.iter().len()),
+            hidden: Vec::new(),
             shares: Vec::new(),
             share_of: BTreeMap::new(),
             order: BTreeSet::new(),
@@ -84,12 +87,23 @@ impl<'a> TurnOrder<'a> {
             let head = QueuedJob { turn: jobs.first, repo, shape, tenant };
             let mut line = Cursor { jobs, following: &[], head, size, share };
             if line.takes_turn(state, &turns.expedited) || line.step(state, &turns.expedited).is_some() {
-                turns.shares[share].heads.push(Reverse((line.head.turn, turns.lines.len())));
+                if *example.is_hidden {
+                    turns.hidden.push(turns.lines.len());
+                } else {
+                    turns.shares[share].heads.push(Reverse((line.head.turn, turns.lines.len())));
+                }
                 turns.lines.push(line);
             }
         }
         turns.order = (0..turns.shares.len()).filter_map(|share| turns.key(share)).collect();
         turns
+    }
+
+    pub(super) fn add_hidden_lines(&mut self) {
+        for line in std::mem::take(&mut self.hidden) {
+            let head = Reverse((self.lines[line].head.turn, line));
+            self.change(self.lines[line].share, |share| share.heads.push(head));
+        }
     }
 
     fn add_repo(&mut self, repo: Option<RepoId>, now: Timestamp) -> (Arc<Tenant>, usize) {

@@ -102,7 +102,7 @@ impl ApplyContext<'_> {
             for (job_id, job) in before.jobs_of(run_id).filter(|(_, job)| job.outcome().is_none()) {
                 let source = if *job.needs_network_guard {
                     NetworkRuleSource::Repo(repo.name.to_string())
-                } else if blocks_outsiders && run.event.trust() < TrustLevel::Branch {
+                } else if blocks_outsiders && run.event.reach() < TrustLevel::Branch {
                     NetworkRuleSource::PrivateAddresses(repo.name.to_string())
                 } else {
                     continue;

@@ -12,6 +12,10 @@ pub(super) fn occupy(state: &mut ClusterState, id: JobId, job: &Job, tenant: &Te
     state.tally.count_resources(Sign::Plus, id, job);
     state.update_account(&tenant.share);
     state.count_active(Sign::Plus, tenant, job);
+    // A start cannot be given back, so hidden work uses up none.
+    if *job.is_hidden {
+        return;
+    }
     let metered =
         state.start_limits(tenant, &job.labels).filter(|(_, limits)| limits.starts_per_minute.is_some());
     for (scope, _) in metered.collect::<Vec<_>>() {

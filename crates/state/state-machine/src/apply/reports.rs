@@ -216,6 +216,10 @@ impl ApplyContext<'_> {
         outputs: &[(String, String)],
     ) {
         let id = attempt.job;
+        if self.end_displaced(id, outcome) {
+            self.settle(id.run);
+            return;
+        }
         if outcome == Outcome::Lost {
             self.lose_attempt(id, reason);
             return;
@@ -236,8 +240,8 @@ impl ApplyContext<'_> {
         self.move_job(id, JobState::Finished(outcome));
         self.settle(id.run);
 
-        // The cluster may follow a finished job with side runs. They prepare a branch's caches, store the job's set-up
-        // as a snapshot, or repeat the job to compare the artifacts.
+        // The cluster may follow a finished job with side runs. They store the set-up of the job or of its base as
+        // a snapshot, or repeat the job to compare the artifacts.
         self.request_warm_ups(attempt);
         self.queue_snapshot_builder(attempt);
         self.queue_rebuild(attempt);

@@ -9,6 +9,7 @@ use domain::{
 };
 
 use super::expansions::ExpandDelivery;
+use super::replay::whole_job_title;
 use super::runs::RunOrigin;
 use super::snapshots::LOWEST_PRIORITY;
 use super::{ApplyContext, truncate_reason};
@@ -20,6 +21,7 @@ const MAX_HOLD_MILLIS: u64 = 15 * 60 * 1000;
 impl ApplyContext<'_> {
     /// Accepts a delivery for each warm-up that a finished attempt calls for.
     pub(super) fn request_warm_ups(&mut self, attempt: AttemptId) {
+        // Only the logs of releases 0.5 and 0.6 get a request for a whole job.
         for work in [WarmUpWork::Setup, WarmUpWork::Job] {
             let Some(WarmUpRequest { repo, key, event, path }) = self.state.warm_up_request(attempt, work)
             else {
@@ -121,13 +123,9 @@ fn only_job(run: &NewRun, wanted: &WarmUp) -> Result<NewRun, Refusal> {
     if job.environment.is_some() {
         return Err(invalid("job", "it has an environment"));
     }
-    if run.hints.as_ref().is_some_and(|hints| !hints.targets.is_empty()) {
-        return Err(invalid("job", "it may deploy or publish"));
-    }
     let title = match wanted.work {
         WarmUpWork::Setup => format!("Warm-up of the set-up of {:.150}", job.name),
-        WarmUpWork::Job if job.retry.lost => format!("Warm-up of {:.150}", job.name),
-        WarmUpWork::Job => return Err(invalid("job", "its retry setting forbids running it twice")),
+        WarmUpWork::Job => whole_job_title(run, job)?,
     };
     let requirements = job.requirements.as_deref().cloned().unwrap_or_default();
     let job = NewJob {

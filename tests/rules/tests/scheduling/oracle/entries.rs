@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use cluster_state::ClusterState;
 use domain::{JobId, LogIndex, Scope};
 
-use super::rules::{GPU, job, limits_of, scopes_of, suits};
+use super::rules::{GPU, is_hidden, job, limits_of, scopes_of, suits};
 use super::{Oracle, active_jobs, count_of, count_within};
 use crate::scheduling::HOUR;
 use crate::scheduling::seen::{Fact, Seen};
@@ -46,10 +46,12 @@ impl Oracle {
         let placed: Vec<_> =
             active_jobs(after).filter(|(id, is)| is.attempts > job(before, **id).attempts).collect();
         let scopes: Vec<_> = placed.iter().flat_map(|(id, _)| scopes_of(after, **id)).collect();
-        for scope in scopes.iter().filter(|scope| limits_of(after, scope).starts_per_minute.is_some()) {
-            self.starts.entry(scope.clone()).or_default().push(after.now);
+        let visible = placed.iter().filter(|(id, _)| !is_hidden(after, **id));
+        let started = visible.flat_map(|(id, _)| scopes_of(after, **id));
+        for scope in started.filter(|scope| limits_of(after, scope).starts_per_minute.is_some()) {
+            self.starts.entry(scope).or_default().push(after.now);
         }
-        let census = self.census(after, after.now);
+        let census = self.census(after, after.now, |_| true);
         for scope in &scopes {
             let at_limit = match scope {
                 Scope::Cluster => Fact::AtClusterLimit,
@@ -71,6 +73,7 @@ impl Oracle {
             assert_eq!(devices.len() as u16, job.requirements().devices.get(GPU).copied().unwrap_or(0));
             assert!(devices.iter().all(|(kind, device)| offered[kind].contains(device)));
             seen.note(Fact::Placement);
+            seen.note_if(is_hidden(after, *id), Fact::HiddenPlacement);
             seen.note_if(!devices.is_empty(), Fact::PlacementWithDevice);
             seen.note_if(job.attempts > 1, Fact::LaterAttempt);
         }
@@ -85,15 +88,22 @@ impl Oracle {
 
     fn judge_preemptions(&mut self, before: &ClusterState, after: &ClusterState, seen: &mut Seen) {
         for (id, by) in after.preempted.iter().filter(|(id, _)| !before.preempted.contains(id)) {
+            assert!(!is_hidden(after, *by), "the hidden job {by} stops {id}");
+            if is_hidden(after, *id) {
+                seen.note(Fact::Displacement);
+                continue;
+            }
+
             let victim = job(after, *id);
             let may_stop = victim.requirements().preemptible && victim.attempts == 1;
             assert!(may_stop && victim.priority < job(after, *by).priority, "{by} must not preempt {id}");
             self.preemptions.push(after.now);
             seen.note(Fact::Preemption);
+
+            let count = count_within(&self.preemptions, HOUR, after.now);
+            let budget = after.policy().preemptions_per_hour;
+            judge_count(count, Some(budget), Fact::AtPreemptionBudget, seen);
         }
-        let count = count_within(&self.preemptions, HOUR, after.now);
-        let budget = after.policy().preemptions_per_hour;
-        judge_count(count, Some(budget), Fact::AtPreemptionBudget, seen);
     }
 }
 

@@ -48,12 +48,12 @@ fn count_of(counts: &BTreeMap<Scope, u32>, scope: &Scope) -> u32 {
 }
 
 impl Oracle {
-    fn census(&self, state: &ClusterState, now: Timestamp) -> Census {
+    fn census(&self, state: &ClusterState, now: Timestamp, counts: impl Fn(JobId) -> bool) -> Census {
         let mut census = Census::default();
         for (scope, times) in &self.starts {
             census.starts.insert(scope.clone(), count_within(times, MINUTE, now));
         }
-        for (id, job) in active_jobs(state) {
+        for (id, job) in active_jobs(state).filter(|(id, _)| counts(**id)) {
             census.add(state, *id, job.node);
         }
         census

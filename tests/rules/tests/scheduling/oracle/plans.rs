@@ -6,8 +6,8 @@ use cluster_state::{ClusterState, Unavailability, WaitExplainer, WaitReason};
 use domain::{JobId, JobState, NodeId, Scope, Timestamp, limits};
 use planner::Plan;
 
-use super::rules::{Room, job, limits_of, scopes_of, share_of, suits, turn_of};
-use super::{Census, Oracle, count_of};
+use super::rules::{Room, is_hidden, job, limits_of, scopes_of, share_of, suits, turn_of};
+use super::{Census, Oracle, active_jobs, count_of};
 use crate::scheduling::seen::{Fact, Seen};
 
 /// With more pairs of a waiting job and a node than this, only a sample of the jobs is judged.
@@ -45,7 +45,14 @@ impl Oracle {
         plan: &Plan,
         seen: &mut Seen,
     ) {
-        let outlook = self.outlook(state, candidates, now, plan);
+        let outlook = self.outlook(state, candidates, now, plan, |_| true);
+        // The room of hidden work that is stopping belongs to jobs that the plan does not name.
+        let is_stopping = |id: JobId| occupies_as_hidden(state, id) && state.must_stop(id);
+        if !plan.displacements.is_empty() || active_jobs(state).any(|(id, _)| is_stopping(*id)) {
+            return;
+        }
+        self.judge_hidden_work(state, candidates, now, plan);
+
         let placed: BTreeSet<_> = plan.placements.iter().map(|placement| placement.job).collect();
         for (id, node) in state.reservations.iter() {
             if placed.contains(id) {
@@ -78,20 +85,54 @@ impl Oracle {
         for (id, job) in waiting.step_by(1 + state.queue.len() * state.nodes.len() / MOST_PAIRS) {
             if plan.is_empty() {
                 seen.note(outlook.judge_wait(*id, waits.why(*id, job)));
-            } else if !outlook.reserved.contains_key(id) {
+            } else if !outlook.reserved.contains_key(id) && !is_hidden(state, *id) {
                 outlook.judge_order(*id, seen);
             }
         }
     }
 
+    /// Hidden work neither stays nor starts while another job could start without it.
+    fn judge_hidden_work(
+        &self,
+        state: &ClusterState,
+        candidates: &BTreeSet<NodeId>,
+        now: Timestamp,
+        plan: &Plan,
+    ) {
+        let starts_hidden = plan.placements.iter().any(|it| is_hidden(state, it.job));
+        if state.snapshot_builders.is_empty() || !plan.is_empty() && !starts_hidden {
+            return;
+        }
+
+        let without = self.outlook(state, candidates, now, plan, |id| !occupies_as_hidden(state, id));
+        for (key, ()) in state.queue.iter() {
+            let id = key.job;
+            let reserved = without.reserved.get(&id);
+            // A job with a reservation is served before others give theirs up, so only the next plan sees that room.
+            let is_served =
+                plan.placements.iter().any(|it| it.job == id) || starts_hidden && reserved.is_some();
+            if is_served || is_hidden(state, id) || without.is_limited(id) {
+                continue;
+            }
+
+            let own = job(state, id);
+            for node in candidates.iter().filter(|node| suits(state, **node, own)) {
+                let fits = without.census.has_room(state, *node, own, reserved == Some(node));
+                assert!(!fits, "{id} waits for hidden work, without which it fits on {node}");
+            }
+        }
+    }
+
+    /// `counts` selects the placed and running jobs that take room.
     fn outlook<'a>(
         &self,
         state: &'a ClusterState,
         candidates: &'a BTreeSet<NodeId>,
         now: Timestamp,
         plan: &Plan,
+        counts: impl Fn(JobId) -> bool,
     ) -> Outlook<'a> {
-        let mut census = self.census(state, now);
+        let mut census = self.census(state, now, &counts);
         let mut claims = Vec::new();
         let mut reserved: BTreeMap<_, _> = state.reservations.iter().map(|(id, node)| (*id, *node)).collect();
         let mut claim = |job, node, is_placement, is_privileged| {
@@ -102,6 +143,7 @@ impl Oracle {
         };
         for it in &plan.reservations {
             let is_first = reserved.insert(it.job, it.node).is_none();
+            assert!(!is_hidden(state, it.job), "the hidden job {} reserves room", it.job);
             assert!(is_first || !it.victims.is_empty(), "{} gives up its reservation for nothing", it.job);
             let has_victims = state
                 .held_jobs(it.node)
@@ -110,8 +152,14 @@ impl Oracle {
         }
         for it in &plan.placements {
             reserved.remove(&it.job);
+            if counts(it.job) {
+                census.add(state, it.job, it.node);
+            }
+            if is_hidden(state, it.job) {
+                continue;
+            }
+
             claim(it.job, it.node, true, state.reservations.contains(&it.job));
-            census.add(state, it.job, it.node);
             for scope in scopes_of(state, it.job) {
                 *census.starts.entry(scope).or_default() += 1;
             }
@@ -120,6 +168,11 @@ impl Oracle {
         let may_reserve = state.reservations.len() + plan.reservations.len() < limits::MAX_RESERVATIONS;
         Outlook { state, candidates, now, census, reserved, claims, may_reserve }
     }
+}
+
+/// A job whose output is being copied has ended, and cannot be stopped.
+fn occupies_as_hidden(state: &ClusterState, id: JobId) -> bool {
+    is_hidden(state, id) && !state.copying.contains(&id)
 }
 
 impl Outlook<'_> {

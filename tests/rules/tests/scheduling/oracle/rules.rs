@@ -67,6 +67,10 @@ fn run(state: &ClusterState, id: JobId) -> &Run {
     state.runs.get(&id.run).expect("a known run")
 }
 
+pub fn is_hidden(state: &ClusterState, id: JobId) -> bool {
+    state.snapshot_builders.contains(&id.run)
+}
+
 /// Whether the node could take the job if it were idle.
 pub fn suits(state: &ClusterState, id: NodeId, job: &Job) -> bool {
     let node = state.nodes.get(&id).expect("a known node");

@@ -58,6 +58,8 @@ pub enum Workload {
     Batches,
     /// In schedules, pull requests and pushes, which overtake and replace each other.
     Events,
+    /// As `Batches`, and each job that succeeds asks for a snapshot.
+    Snapshots,
 }
 
 pub struct World {

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{AttemptId, BootId, Fence, HeldAttempt, JobState, NodeId, NodeProperties, Outcome};
+use domain::{
+    AttemptDetails, AttemptId, BootId, Fence, HeldAttempt, JobState, NodeId, NodeProperties, Outcome, Reuse,
+    RunId, SetupReport,
+};
 use planner::{Correction, Heartbeat, RenewError};
 use state_machine::{AnnounceTraits, AttemptReport, Command, FreeSlot, NodeRegistration, Progress};
 
-use super::{Event, INTERVAL, World};
+use super::{Event, INTERVAL, Workload, World};
 use crate::scheduling::seen::Fact;
 use crate::scheduling::{MINUTE, SECOND};
 
@@ -50,6 +53,19 @@ impl World {
         };
         self.runners.insert(id, runner);
         self.within(INTERVAL, Event::Heartbeat(id));
+    }
+
+    fn final_report(&self, attempt: AttemptId, outcome: Outcome) -> Progress {
+        let mut finished = Progress::finished(outcome, "");
+        if let Progress::Finished { details, .. } = &mut finished
+            && self.workload == Workload::Snapshots
+            && self.log.state.repo_of(attempt.job.run).is_some()
+        {
+            let reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(self.log.index.into())) };
+            let setup = Some(SetupReport { lost_millis: 0.into(), steps: 1, millis: 1, reuse });
+            **details = Some(Arc::new(AttemptDetails { setup, ..AttemptDetails::default() }));
+        }
+        finished
     }
 
     /// Does nothing if the node was removed.
@@ -214,7 +230,8 @@ impl Runner {
 
     fn report_ends(&mut self, world: &mut World) {
         for (attempt, held) in self.held.iter().filter(|(_, held)| !held.is_running) {
-            world.log.apply(self.report(*attempt, held.fence, Progress::finished(held.outcome, "")));
+            let finished = world.final_report(*attempt, held.outcome);
+            world.log.apply(self.report(*attempt, held.fence, finished));
         }
         self.held.retain(|_, held| held.is_running);
     }

@@ -23,7 +23,7 @@ impl Round<'_> {
             let position = later.iter().position(|(other, _)| other.turn.job == turn.job);
             let own_node = position.map(|position| later.remove(position).1);
 
-            if self.place_expedited(&job) {
+            if self.place_expedited(&job) || self.claim_hidden_room(&job) {
                 continue;
             }
             if let Some(node) = own_node {

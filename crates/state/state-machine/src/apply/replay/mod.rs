@@ -29,11 +29,13 @@ mod reruns;
 mod secrets;
 mod upgrades;
 mod variables;
+mod warm_ups;
 pub use presets::*;
 pub use reruns::*;
 pub use secrets::*;
 pub(super) use upgrades::upgrade;
 pub use variables::*;
+pub(super) use warm_ups::whole_job_title;
 
 macro_rules! replacements {
     ($($current:ident: $($released:ident),*;)*) => {

@@ -9,6 +9,7 @@ use cluster_state::{ClusterState, audited_changes};
 use domain::replay::Preset;
 use domain::{Actor, Allowance, AuditRecord, Capability, Fence, Policy, Release, RepoGroup, TrustLevel};
 
+use super::warm_ups::end_warm_ups_of_whole_jobs;
 use crate::apply::ApplyContext;
 use crate::apply::copies::index_existing_blobs;
 use crate::apply::latest_results::start_ref_verdicts;
@@ -49,6 +50,10 @@ pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
     if gains(Capability::Marks) {
         mark_running_attempts(state);
     }
+    if gains(Capability::HiddenWork) {
+        mark_hidden_work(state);
+        end_warm_ups_of_whole_jobs(context);
+    }
 
     if gains(Capability::MachineTrust) {
         // Earlier releases have trusted every pool.
@@ -56,6 +61,16 @@ pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
             context.follow_pool_trust(pool, TrustLevel::ProtectedRef);
         }
     }
+}
+
+fn mark_hidden_work(state: &mut ClusterState) {
+    let before = state.clone();
+    let open = before.runs.iter().filter(|(id, run)| run.open_jobs > 0 && before.is_hidden_work(**id));
+    for (id, _) in open.flat_map(|(run, _)| before.jobs_of(*run)) {
+        state.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).is_hidden = true);
+        state.reservations.remove(&id);
+    }
+    state.recount_scopes();
 }
 
 /// Writes one record for all repositories, because an entry can have only one. Its target is not shortened, so that
