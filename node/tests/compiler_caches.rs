@@ -1,6 +1,7 @@
 //! Real compilers in workflows that say nothing about caches.
 
 mod build_tools;
+mod downloads;
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -118,55 +119,78 @@ async fn cc_finds_the_errors_that_its_preprocessor_hides() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn go_reuses_packages_but_runs_its_tests() {
-    let test = "package a\nimport \"testing\"\nfunc TestOne(t *testing.T) { if One() != 1 { t.Fatal(\"not one\") } }";
+async fn cc_leaves_assembly_and_unknown_options_to_the_compiler() {
+    let script = "rm -f *.o report* *.json.gz
+        gcc -c limit.s; gcc -c data.c; gcc -O2 -MD -MT main.o -c main.c; gcc main.o limit.o data.o; ./a.out
+        gcc -O2 -fopt-info-all=report1 -c main.c; gcc -aux-info report2 -c main.c; gcc @options -c main.c
+        gcc -O2 -fsave-optimization-record -c main.c; echo wrote report* *.json.gz";
+    let main = "#include <stdio.h>\nextern char limit, data;
+        int main(void) { printf(\"got %d %c\\n\", limit, data); }";
     let project = Project::start(&[
-        (
-            "script",
-            "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off GOFLAGS=-vet=off; go test .; go test .",
-        ),
-        ("go.mod", "module a\ngo 1.24"),
-        ("a.go", "package a\nfunc One() int { return 1 }"),
-        ("a_test.go", test),
+        ("script", script),
+        ("options", "-O2 -fopt-info-all=report3"),
+        ("main.c", main),
+        ("limit.s", ".include \"limits.inc\"\n.data\n.globl limit\nlimit: .byte LIMIT\n"),
+        ("data.c", r#"asm(".data; .globl data; data: .inc" "bin\t\"data.bin\"; .text");"#),
     ])
     .await;
-    let first = project.push("succeeded").await;
+    for (hits, limit, data) in [(0, 10, "a"), (1, 99, "b")] {
+        project.write("limits.inc", &format!(".set LIMIT, {limit}\n"));
+        project.write("data.bin", data);
+        let ended = project.push("succeeded").await;
+        ended.says(0, &format!("got {limit} {data}")).says(0, "wrote report1 report2 report3 main.");
+        assert_eq!(count(&ended, "hits"), hits);
+    }
+    project.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_reuses_packages_but_runs_its_tests() {
+    let test = "package a\nimport \"testing\"\nfunc TestOne(t *testing.T) { if One() != 1 { t.Fatal(\"not one\") } }";
+    let steps = "      - run: cd deep/down; GOTOOLCHAIN=local GOPROXY=off go test -vet=off -trimpath .";
+    let files = [
+        ("deep/down/go.mod", "module a\ngo 1.24"),
+        ("deep/down/a.go", "package a\nfunc One() int { return 1 }"),
+        ("deep/down/a_test.go", test),
+    ];
+    let project = Project::checked_out(steps, &files).await;
+    project.push("succeeded").await;
     let second = project.push("succeeded").await;
-    assert!(
-        count(&second, "hits") > 100 && count(&second, "stored") < count(&first, "stored") / 10,
-        "{}",
-        usage(&second)
-    );
-    assert!(!first.logs[0].contains("cached") && !second.logs[0].contains("cached"), "{}", second.logs[0]);
-    project.write("a.go", "package a\nfunc One() int { return 22 }");
+    assert_eq!(count(&second, "hits"), 1);
+    assert!(!second.logs[0].contains("(cached)"), "{}", second.logs[0]);
+    project.team.git.commit("deep/down/a.go", "package a\nfunc One() int { return 22 }").unwrap();
     project.push("failed").await.says(0, "not one");
     project.team.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn go_reuses_cgo_packages_of_the_standard_library_but_not_those_of_the_project() {
-    let main =
-        "package main\n// #include \"include/a.h\"\nimport \"C\"\nfunc main() { println(\"got\", C.A) }";
-    let script = "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc; rm -f a; go build -v; ./a
+async fn go_reuses_cgo_and_assembly_of_the_standard_library_but_not_of_the_project() {
+    let main = "package main\n// #include \"include/a.h\"\nimport \"C\"\nimport \"a/data\"
+        func main() { println(\"got\", C.A, data.A) }";
+    let assembly = "#include \"../include/a.h\"\nDATA ·A(SB)/8, $A\nGLOBL ·A(SB), 16, $8\n";
+    let script = "export GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc GOFLAGS=-trimpath; go build -v; ./a
         grep -h '^const _Ciconst_A' $(go list -compiled -f '{{join .CompiledGoFiles \" \"}}')";
-    let files =
-        [("script", script), ("go.mod", "module a\ngo 1.24"), ("a.go", main), ("include/a.h", "#define A 1")];
-    let project = Project::start(&files).await;
-    project.push("succeeded").await.says(0, "runtime/cgo").says(0, "got 1");
-    project.write("include/a.h", "#define A 2");
+    let files = [
+        ("script", script),
+        ("go.mod", "module a\ngo 1.24"),
+        ("a.go", main),
+        ("data/a.go", "package data\nvar A int64"),
+        ("data/a.s", assembly),
+        ("include/a.h", "#define A 1\n"),
+    ];
+    let project = Project::checked_out("      - run: sh -e script", &files).await;
+    project.push("succeeded").await.says(0, "runtime/cgo").says(0, "internal/cpu").says(0, "got 1 1");
+    project.team.git.commit("include/a.h", "#define A 2\n").unwrap();
     let second = project.push("succeeded").await;
-    assert!(
-        !second.says(0, "got 2").says(0, "_Ciconst_A = 0x2").logs[0].contains("runtime/cgo"),
-        "{}",
-        second.logs[0]
-    );
+    let log = &second.says(0, "got 2 2").says(0, "_Ciconst_A = 0x2").logs[0];
+    assert!(!log.contains("runtime/cgo") && !log.contains("internal/cpu"), "{log}");
     project.team.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cargo_reuses_dependencies_and_survives_a_broken_sccache() {
+async fn cargo_reuses_dependencies_but_leaves_a_wrapper_of_the_project_alone() {
     let build = format!(
-        "rm -rf target; PATH=$PWD/bin:{}:$PATH; cargo run --offline",
+        "rm -rf target; PATH={}:$PATH; cargo run --offline",
         env!("CARGO").trim_end_matches("/cargo")
     );
     let source = "[source.crates-io]\nreplace-with = 'own'\n[source.own]\ndirectory = 'vendor'\n";
@@ -180,15 +204,9 @@ async fn cargo_reuses_dependencies_and_survives_a_broken_sccache() {
         ("vendor/dep/src/lib.rs", "pub fn one() -> u8 { 1 }"),
     ])
     .await;
-    // With a cache of its own, the job gets no kept directory, so all hits are sccache's.
-    let workflow = std::fs::read_to_string(project.team.git.repo().join(crate::trust_support::FILE)).unwrap();
-    let own_cache = "steps: [{ uses: actions/cache/restore@v4, with: { key: none, path: target } }, ";
-    project.team.git.commit(crate::trust_support::FILE, &workflow.replace("steps: [", own_cache)).unwrap();
     project.push("succeeded").await.says(0, "got 1");
     assert_eq!(count(project.push("succeeded").await.says(0, "got 1"), "hits"), 1);
 
-    project.write("bin/sccache", "#!/bin/sh\nexit 2");
-    assert_eq!(count(project.push("succeeded").await.says(0, "got 1"), "hits"), 0);
     project.write("bin/own", "#!/bin/sh\necho own wrapper >&2; exec \"$@\"");
     project.write(".cargo/config.toml", &format!("{source}[build]\nrustc-wrapper = 'bin/own'"));
     project.push("succeeded").await.says(0, "own wrapper");
@@ -209,9 +227,10 @@ async fn go_and_maven_find_their_downloads_but_not_what_a_job_has_installed() {
           for one in dep/1:central dep/2-SNAPSHOT:central own/1:; do
             mkdir -p ${one%:*}; touch ${one%:*}/a.jar; echo "a.jar>${one#*:}=" >${one%:*}/_remote.repositories
           done"#;
+    let sums = "example.com/dep v1.0.0 h1:2cAegjylciANLfPCnX5+LIFDlswlv8FzWzgAvKp69AE=\n";
     let project = Project::checked_out(
         "      - run: sh -e script",
-        &[("script", script), ("go.mod", "module a"), ("go.sum", ""), ("pom.xml", "1")],
+        &[("script", script), ("go.mod", "module a"), ("go.sum", sums), ("pom.xml", "1")],
     )
     .await;
     assert_eq!(count(project.push("succeeded").await.says(0, "maven has end"), "stored"), 2);
@@ -230,7 +249,7 @@ async fn go_and_maven_find_their_downloads_but_not_what_a_job_has_installed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cargo_finds_its_downloads_but_not_in_a_fork() {
     let registry = tempfile::tempdir().unwrap();
-    let (port, server) = serve(&registry).await;
+    let (port, _server) = serve(&registry).await;
     let publish = format!(
         r#"mkdir -p dep-1.0.0/src 3/d; touch dep-1.0.0/src/lib.rs
         echo "package = {{ name = 'dep', version = '1.0.0' }}" >dep-1.0.0/Cargo.toml; tar -czf dep.crate dep-1.0.0
@@ -242,7 +261,14 @@ async fn cargo_finds_its_downloads_but_not_in_a_fork() {
     let source = format!(
         "source.crates-io.replace-with = 'own'\nsource.own.registry = 'sparse+http://127.0.0.1:{port}/'"
     );
-    let fetch = format!("{} fetch $([ $GITHUB_RUN_NUMBER = 1 ] || echo --offline)", env!("CARGO"));
+    let fetch = format!("{} fetch", env!("CARGO"));
+    let release = std::fs::read(registry.path().join("3/d/dep")).unwrap();
+    let release: Value = serde_json::from_slice(&release).unwrap();
+    let lock = format!(
+        "version = 3\n[[package]]\nname = 'app'\nversion = '0.0.0'\ndependencies = ['dep']\n[[package]]\nname = 'dep'
+        version = '1.0.0'\nsource = 'registry+https://github.com/rust-lang/crates.io-index'\nchecksum = {}",
+        release["cksum"]
+    );
     let steps = format!(
         "      - {}",
         json!({ "run": format!("PATH={}:$PATH; {fetch}", env!("CARGO").trim_end_matches("/cargo")), "env": { "CARGO_HOME": "${{ runner.temp }}/cargo" } })
@@ -251,16 +277,17 @@ async fn cargo_finds_its_downloads_but_not_in_a_fork() {
         ("Cargo.toml", "package = { name = 'app', edition = '2021' }\ndependencies.dep = '1'"),
         ("src/lib.rs", ""),
         (".cargo/config.toml", &source),
+        ("Cargo.lock", &lock),
     ];
     let project = Project::checked_out(&steps, &files).await;
     assert_eq!(count(&project.push("succeeded").await, "stored"), 1);
-    drop(server);
+    std::fs::remove_file(registry.path().join("dep.crate")).unwrap();
     assert_eq!(count(&project.push("succeeded").await, "hits"), 1);
 
     let team = &project.team;
     team.commit_at("refs/pull/7/head", "a change");
     let of_fork = team.run("pull_request", &team.pull_request(7, "eve/demo")).await;
-    of_fork.is("fork", "failed").says(0, "no matching package named `dep`");
+    of_fork.is("fork", "failed").says(0, "failed to download");
     project.team.node.stop().await;
 }
 
@@ -276,7 +303,7 @@ async fn go_gets_its_directory_in_one_request() {
     let team = &project.team;
     team.commit_at("refs/pull/7/head", "a change");
     let of_fork = team.run("pull_request", &team.pull_request(7, "eve/demo")).await;
-    assert!(!of_fork.is("fork", "succeeded").logs[0].contains("unicode/utf8"), "{}", of_fork.logs[0]);
+    of_fork.is("fork", "succeeded").says(0, "unicode/utf8");
     project.team.git.commit("a.go", &source.replace("RuneLen", "Missing")).unwrap();
     project.push("failed").await.says(0, "undefined: utf8.Missing");
     project.team.node.stop().await;
@@ -376,7 +403,7 @@ async fn cargo_gets_its_dependencies_back_but_runs_their_build_scripts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_that_cannot_be_kept_gives_a_warning() {
-    let script = "mkdir -p ~/.m2/repository/a/1; cd ~/.m2/repository/a/1; touch _remote.repositories; truncate -s 3G a.jar";
+    let script = "mkdir -p ~/.m2/repository/a/1; cd ~/.m2/repository/a/1; echo 'a.jar>central=' >_remote.repositories; truncate -s 3G a.jar";
     let project =
         Project::checked_out("      - run: sh -e script", &[("script", script), ("pom.xml", "1")]).await;
     let ended = project.push("succeeded").await;

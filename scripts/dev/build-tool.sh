@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs a build tool for the tests of the build cache, unless it exists. Prints the directory of its programs.
 #
-#   scripts/dev/build-tool.sh gradle|mvn|bazel|turbo
+#   scripts/dev/build-tool.sh gradle|mvn|pip|pnpm
 #
 # Environment:
 #   TROUPE_BUILD_CACHE   folder of the cache (default: troupe in XDG_CACHE_HOME, or in ~/.cache)
@@ -18,10 +18,9 @@ install_tool() {
     case $TOOL in
     gradle) micromamba create -q -y -p "$PREFIX" -c conda-forge gradle ;;
     mvn) micromamba create -q -y -p "$PREFIX" -c conda-forge maven ;;
-    # Later versions download their rules.
-    bazel) micromamba create -q -y -p "$PREFIX" -c conda-forge bazel=6 ;;
-    turbo) npm install --silent --global --prefix "$PREFIX" turbo@2 ;;
-    *) die "expected gradle, mvn, bazel or turbo" ;;
+    pip) python3 -m venv "$PREFIX" && "$PREFIX/bin/pip" install -q 'pip>=23.3' ;;
+    pnpm) npm install --silent --global --prefix "$PREFIX" pnpm@10 ;;
+    *) die "expected gradle, mvn, pip or pnpm" ;;
     esac
 }
 

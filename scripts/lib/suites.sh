@@ -12,7 +12,7 @@ readonly SYSTEM_TESTS='(
     or package(node) and test(/^agent_(hosts|jobs)::/)
 )'
 
-# These tests compile with Go or with sccache, which takes long to install and to run.
+# These tests compile with Go, Cargo or sccache, which takes long to install and to run.
 readonly COMPILER_TESTS='package(node) and test(/^(compiler_caches::(go_|cargo_|step_that_turns)|toolkit::sccache)/)'
 
 # These tests take seconds each, or need a program that `scripts/test.sh` alone does not install. Most tests of `node`
@@ -23,6 +23,7 @@ readonly SLOWER_TESTS='(
         or test(/^(cli|cli_addresses|cli_artifacts|cli_durations|cli_logs|cli_run|doors|own_workflows|slots)::/)
         or test(/^(interfaces|request_log|web|web_admin|web_log|web_settings)::/)
     )
+    or package(job-init) and test(/^rust_macros::/)
     or package(bench) or package(ledger) or package(verdict) or package(memory)
     or package(rules) and test(/^scheduling::history_on_5000_nodes/)
     or package(simulation) and test(=a_seed_is_one_history)

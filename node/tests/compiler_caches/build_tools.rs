@@ -1,12 +1,12 @@
-//! Gradle, Maven, Bazel and Turborepo, which are installed at their first use.
+//! Gradle and Maven, which are installed at their first use.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Project, count, serve, usage};
+use super::{Project, count, serve};
 
 /// Returns a step that runs the script with an installed tool.
-fn step_with(tool: &str, script: &str) -> String {
+pub(super) fn step_with(tool: &str, script: &str) -> String {
     let installed = testbed::binary::script("build-tool.sh", &[tool]);
     assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
     let programs = String::from_utf8(installed.stdout).unwrap();
@@ -18,15 +18,21 @@ async fn gradle_reuses_classes_and_downloads_but_runs_its_other_tasks() {
     let build = "plugins { id 'java' }
         repositories { maven { url = 'http://127.0.0.1:' + file('port').text.trim(); allowInsecureProtocol = true } }
         dependencies { implementation 'team:dep:1' }
+        compileTestJava.doLast { println 'CHECKING' }
         tasks.register('lint') { outputs.cacheIf { true }; outputs.file 'linted'; doLast { file('linted').text = ''; println 'LINTING' } }";
     let repository = maven_repository("jar");
     let (port, server) = serve(&repository).await;
-    let script = "unset JAVA_HOME; gradle --no-daemon --console plain compileJava lint";
-    let files = [("build.gradle", build), ("port", &port), ("src/main/java/A.java", "class A {}")];
+    let script = "unset JAVA_HOME; gradle --no-daemon --console plain compileTestJava lint";
+    let files = [
+        ("build.gradle", build),
+        ("port", &port),
+        ("src/main/java/A.java", "class A {}"),
+        ("src/test/java/B.java", "class B {}"),
+    ];
     let project = Project::checked_out(&step_with("gradle", script), &files).await;
     project.push("succeeded").await.says(0, "LINTING");
     drop(server);
-    project.push("succeeded").await.says(0, ":compileJava FROM-CACHE").says(0, "LINTING");
+    project.push("succeeded").await.says(0, ":compileJava FROM-CACHE").says(0, "CHECKING").says(0, "LINTING");
     project.team.git.commit("src/main/java/A.java", "class A { Missing field; }").unwrap();
     project.push("failed").await.says(0, "cannot find symbol");
     project.team.node.stop().await;
@@ -91,57 +97,5 @@ async fn maven_finds_its_downloads() {
     project.push("succeeded").await.says(0, "Downloaded from own");
     drop(server);
     assert_eq!(count(&project.push("succeeded").await, "hits"), 1);
-    project.team.node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn bazel_reuses_outputs_but_runs_its_tests() {
-    let rules = "def copy(ctx):
-    out = ctx.actions.declare_file(ctx.label.name + '.sh')
-    ctx.actions.run_shell(inputs = [ctx.file.src], outputs = [out], command = 'cp %s %s' % (ctx.file.src.path, out.path))
-    return [DefaultInfo(executable = out)]
-copy_test = rule(copy, test = True, attrs = {'src': attr.label(allow_single_file = True)})";
-    let files = [
-        ("WORKSPACE", ""),
-        ("rules.bzl", rules),
-        ("BUILD", "load(':rules.bzl', 'copy_test')\ncopy_test(name = 'a', src = 'test.sh')"),
-        ("test.sh", "#!/bin/sh\ntrue"),
-    ];
-    let script = "bazel --batch test --color=no //:a";
-    let project = Project::checked_out(&step_with("bazel", script), &files).await;
-    project.push("succeeded").await;
-    project.push("succeeded").await.says(0, " remote cache hit").says(0, "Executed 1 out of 1 test");
-    project.team.git.commit("tools/ci/cache.rc", "build --disk_cache=").unwrap();
-    project.team.git.commit(".bazelrc", "import %workspace%/tools/ci/cache.rc").unwrap();
-    assert_eq!(usage(&project.push("succeeded").await), &Value::Null);
-    project.team.node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn turborepo_reuses_builds_but_runs_its_tests() {
-    let package = json!({ "name": "app", "packageManager": "npm@10.0.0", "scripts": {
-        "build:web": "mkdir -p dist && cp source dist/out", "test": "cp dist/out report && grep good report",
-    } });
-    let tasks = json!({ "tasks": {
-        "build:web": { "outputs": ["dist/**"] }, "test": { "dependsOn": ["build:web"], "outputs": ["report"] },
-    } });
-    let package = package.to_string();
-    let tasks = tasks.to_string();
-    let lock = r#"{ "name": "app", "lockfileVersion": 3, "packages": { "": { "name": "app" } } }"#;
-    let files = [
-        ("package.json", &*package),
-        ("package-lock.json", lock),
-        ("turbo.json", &tasks),
-        ("source", "good"),
-    ];
-    let script = "TURBO_TELEMETRY_DISABLED=1 TURBO_NO_UPDATE_NOTIFIER=1 turbo run test";
-    let project = Project::checked_out(&step_with("turbo", script), &files).await;
-    assert_eq!(count(&project.push("succeeded").await, "stored"), 1);
-    // Without a new commit, because each file is an input.
-    let second = project.team.push("refs/heads/main").await;
-    second.is("protected_ref", "succeeded").says(0, "1 cached, 2 total");
-    assert!(!second.logs[0].contains("unavailable"), "{}", second.logs[0]);
-    project.team.git.commit("source", "bad").unwrap();
-    project.push("failed").await;
     project.team.node.stop().await;
 }

@@ -4,9 +4,9 @@
 //! CONTROL COMMAND...` is the first process of services, and `guard-step` that of container steps. `troupe-init machine ROOT
 //! SCRIPT` runs a script on the host whose files are at ROOT, with the host's programs. `troupe-init wait [CONTROL]`
 //! runs a job once the node has one. `trace` and `traced` run a step of a set-up, and `layer` completes its image.
-//! `rootless-engine` and `rootful-engine` run a job's Docker engine in a container of its own. `go-cache` and the
-//! link `rustc-wrapper` connect compilers to the build cache. `packets` and `idle` serve the node's network guard.
-//! `probe` serves `troupe doctor`.
+//! `rootless-engine` and `rootful-engine` run a job's Docker engine in a container of its own. The links
+//! `rustc-wrapper`, `cpp-wrapper` and `cc-check` connect compilers to the build cache. `packets` and `idle` serve the
+//! node's network guard. `probe` serves `troupe doctor`.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -50,7 +50,11 @@ impl ContainerFeatures for Container {
     }
 
     fn connect_compilers(&self, command: &mut Command) {
-        compilers::connect(command, &self.control, Path::new(&self.workspace), &self.downloads);
+        compilers::connect(command, &self.control, Path::new(&self.workspace));
+    }
+
+    fn restore_downloads(&self, run: &Run, command: &Command) {
+        self.downloads.restore(command, &run.script, Path::new(&self.workspace));
     }
 }
 
@@ -169,6 +173,9 @@ pub fn main() -> ExitCode {
         return exit_with("run the preprocessor", compilers::preprocessor::run(&Vec::from_iter(args)));
     }
     let what = args.next().unwrap_or_default();
+    if program.ends_with(compilers::ccache::CHECK_NAME) {
+        return exit_with("check the compiler", Ok(compilers::ccache::check(what.as_ref())));
+    }
     // This helper serves all jobs, so the kernel should not prefer to kill it.
     if what == packet_wire::SUBCOMMAND {
         return exit_with("serve the network guard", packets::run(args.next()));
@@ -204,9 +211,6 @@ pub fn main() -> ExitCode {
         }
         Some("trace") => ("trace the step".to_owned(), tracer::run(args)),
         Some("traced") => ("run the step".to_owned(), Err(tracer::run_traced(args))),
-        Some(compilers::go::SUBCOMMAND) => {
-            ("serve Go's cache".to_owned(), compilers::go::serve(&control()).map(|()| 0))
-        }
         Some(job_protocol::docker_wire::copy::SUBCOMMAND) => {
             ("copy files".to_owned(), docker::copy::run(args))
         }

@@ -4,5 +4,7 @@
 
 mod guard;
 mod run;
+#[cfg(target_os = "linux")]
+mod rust_macros;
 mod stop;
 mod waiting;

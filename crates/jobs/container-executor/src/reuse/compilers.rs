@@ -1,11 +1,13 @@
 //! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
 
+mod own_downloads;
+
 use std::convert::Infallible;
 
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use attempt::inputs::job::JobInputs;
-use domain::{AttemptDetails, Event, EventKind, JobSpec, Phase, Resource, StepSpec, TrustLevel};
+use domain::{AttemptDetails, Event, JobSpec, Phase, StepSpec, TrustLevel};
 use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use shortcuts::node_payoffs::phase_millis;
 use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage};
@@ -13,18 +15,19 @@ use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage};
 use super::driver::{Miss, Shortcut};
 
 /// Each tool with the words by which a job shows that it caches it in its own way. Bazel's sandbox breaks ccache.
-/// Turborepo's keys omit a `.env` file that a step writes.
-const COMPILERS: [(&str, &[&str]); 10] = [
+const COMPILERS: [(&str, &[&str]); 11] = [
     ("go", &["gocache", "go-build"]),
     ("cargo", &["sccache", "rustc_wrapper"]),
     ("cc", &["ccache", "bazel"]),
     ("gradle", &["build-cache", "/.gradle"]),
-    ("bazel", &["remote_cache", "remote_executor", "disk_cache"]),
-    ("turborepo", &["--api", "--team", ".env"]),
     ("cargo-downloads", &["rust-cache", ".cargo/registry"]),
-    ("go-downloads", &["setup-go", "pkg/mod"]),
-    ("maven-downloads", &[".m2"]),
-    ("gradle-downloads", &["setup-gradle", "gradle-build-action", "/.gradle"]),
+    // An install without the registry fails on a fresh machine, so it must find no downloads either.
+    ("go-downloads", &["setup-go", "pkg/mod", "goproxy=off"]),
+    ("maven-downloads", &[".m2", "--offline", "mvn -o", "mvnw -o"]),
+    ("gradle-downloads", &["setup-gradle", "gradle-build-action", "/.gradle", "--offline"]),
+    ("npm-downloads", &["npm config get cache", "--offline", "config_offline"]),
+    ("pnpm-downloads", &["pnpm store path", "--offline", "config_offline"]),
+    ("pip-downloads", &["pip cache dir"]),
 ];
 
 /// The job's init connects the tools, and the job's services keep their objects under its stamp.
@@ -83,16 +86,16 @@ fn choose(spec: &JobSpec, event: &Event) -> String {
     with_directories(names, &spec.steps, event).join(",")
 }
 
-/// Single objects serve what a directory does not. A fork finds no directory of a branch, so pushes store both.
+/// Names the directories that the init keeps for Go and Cargo. Leaves out what the job's steps cache themselves.
 fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
-    let own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
+    let mut own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
+    own.extend(steps.iter().flat_map(|step| own_downloads::cached_by(&step.action)));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
-        ("go", true) if event.is_proposal() && event.warm_up.is_none() => vec!["go-additions", "go-fallback"],
+        ("go", true) if event.is_proposal() => vec!["go-additions", "go-fallback"],
         ("go", true) => vec!["go-additions"],
-        ("go", false) if event.kind == EventKind::Push => vec!["go", "go-directory", "go-sharing"],
-        ("go", false) if event.may_use(Resource::Secrets) => vec!["go", "go-directory"],
-        ("cargo", false) => vec!["cargo", "cargo-directory"],
-        ("cargo", true) | (_, false) => vec![name],
+        ("go", false) => vec!["go-directory"],
+        ("cargo", false) => vec!["cargo-directory"],
+        (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
 }

@@ -2,36 +2,31 @@
 //! settings of its own is left alone.
 
 mod archive;
-mod bazel;
 mod build_cache;
-mod ccache;
+mod c_options;
+pub mod ccache;
 pub mod downloads;
-pub mod go;
 mod gradle;
 pub mod kept;
 pub mod lent_trees;
 pub mod preprocessor;
 pub mod rust;
 mod step;
-mod turborepo;
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use downloads::Downloads;
 use step::Step;
 
 const URL_VARIABLE: &str = "TROUPE_BUILD_CACHE_URL";
-/// The node shares the objects in this folder only between jobs of the same day and secrets.
+/// The node shares the objects in this folder only between jobs with the same stamp.
 const COMPILED: &str = "troupe-compiled";
 
 /// Call when the command has all of its other variables.
-pub fn connect(command: &mut Command, control: &Path, workspace: &Path, downloads: &Downloads) {
+pub fn connect(command: &mut Command, control: &Path, workspace: &Path) {
     let Some(step) = Step::of(command, workspace) else { return };
-    downloads.restore(&step);
-    turborepo::connect(&step, command);
     // A tool whose file cannot be written does all of its work, as without a cache.
     let _unconnected = [
         ccache::connect(&step, command, control),
@@ -39,7 +34,6 @@ pub fn connect(command: &mut Command, control: &Path, workspace: &Path, download
             .inspect_err(|error| build_cache::warn("connect Go's cache", error)),
         rust::connect(&step, command, control),
         gradle::connect(&step, command),
-        bazel::connect(&step),
     ];
 }
 

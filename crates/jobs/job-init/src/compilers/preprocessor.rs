@@ -21,10 +21,6 @@ const NOT_CACHEABLE: i32 = 1;
 /// `words` are the compiler and its arguments. Returns the exit code.
 pub fn run(words: &[OsString]) -> io::Result<i32> {
     let (compiler, arguments) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    // Code for the native processor may not run on another node.
-    if arguments.iter().any(|word| word.as_bytes().ends_with(b"=native")) {
-        return Ok(NOT_CACHEABLE);
-    }
     let ended = Command::new(compiler).args(arguments).stderr(Stdio::inherit()).output()?;
     if !ended.status.success() {
         return Ok(NOT_CACHEABLE);
@@ -36,6 +32,10 @@ pub fn run(words: &[OsString]) -> io::Result<i32> {
     let mut digests = Vec::new();
     // Markers also name the directory, `<built-in>`, and whatever a `#line` says.
     for source in sources.into_iter().filter(|source| source.is_file()) {
+        // GCC would compile the precompiled header in place of this one.
+        if Path::new(&format!("{}.gch", source.display())).exists() {
+            return Ok(NOT_CACHEABLE);
+        }
         digests.push(digest(fs::read(source)?));
     }
     let comment = format!("\n/* {} */\n", digest(digests));
@@ -49,21 +49,33 @@ pub fn run(words: &[OsString]) -> io::Result<i32> {
 /// Returns the files of the markers `# LINE "FILE"`. None if they may not be all that the compiler reads.
 fn sources_of(output: &[u8]) -> Option<BTreeSet<&Path>> {
     let mut sources = BTreeSet::new();
+    let mut code = Vec::new();
     for line in output.split(|byte| *byte == b'\n') {
         if let [b'#', b' ', b'0'..=b'9', ..] = line {
             let name = line.split(|byte| *byte == b'"').nth(1).filter(|name| !name.contains(&b'\\'))?;
             sources.insert(Path::new(OsStr::from_bytes(name)));
-        } else if includes_for_assembler(line) {
-            return None;
+        } else {
+            code.extend(line);
         }
     }
-    (!sources.is_empty()).then_some(sources)
+    (!sources.is_empty() && !includes_for_assembler(&code)).then_some(sources)
 }
 
-fn includes_for_assembler(line: &[u8]) -> bool {
-    let mut operands =
-        line.split(|byte| *byte == b'.').skip(1).filter_map(|rest| rest.strip_prefix(b"include"));
-    operands.any(|operand| matches!(operand.trim_ascii_start(), [b'"' | b'\\', ..]))
+/// Looks for `.incbin` and `.include`. The assembler ignores their case, and macros put them together from several
+/// literals. A field named `include` has no quote after it.
+fn includes_for_assembler(code: &[u8]) -> bool {
+    code.split(|byte| *byte == b'.').skip(1).any(|rest| {
+        let operand = strip_directive(rest, b"include").map(<[u8]>::trim_ascii_start);
+        strip_directive(rest, b"incbin").is_some() || matches!(operand, Some([b'"' | b'\\', ..]))
+    })
+}
+
+fn strip_directive<'a>(mut text: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    for letter in name {
+        let at = text.iter().position(|byte| *byte != b'"' && !byte.is_ascii_whitespace())?;
+        text = text[at].eq_ignore_ascii_case(letter).then(|| &text[at + 1..])?;
+    }
+    Some(text)
 }
 
 #[cfg(test)]
@@ -76,6 +88,9 @@ mod tests {
         assert_eq!(found, Some(["a.c", "my dir/a.h"].map(Path::new).into()));
         for output in ["int a;", "# 1 \"a\\\"b.c\"", "# 1 \"a.c\"\nasm(\".include \\\"b.s\\\"\");"] {
             assert_eq!(sources_of(output.as_bytes()), None, "{output}");
+        }
+        for code in [r#"".INCBIN\t\"b\"""#, "\".inc\"\n\"bin \" NAME", r#"".include " "\"b\"""#] {
+            assert_eq!(sources_of(format!("# 1 \"a.c\"\nasm({code});").as_bytes()), None, "{code}");
         }
     }
 }

@@ -1,29 +1,25 @@
 //! The wrapper through which Cargo runs `rustc` (`RUSTC_WRAPPER`). It takes a dependency from the kept directory,
-//! or else from sccache, where that gives the same result as the compiler.
+//! where that gives the same result as the compiler.
 
-use std::ffi::{OsStr, OsString};
-use std::io::{self, BufRead, BufReader, Write};
+use std::ffi::OsString;
+use std::io::{self, BufRead, BufReader, PipeReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
+use std::thread;
 
 use super::build_cache::warn;
 use super::kept;
 use super::kept::cargo::Compilation;
-use super::step::{Step, digest};
-use crate::launch::find_program;
+use super::step::Step;
+use crate::tracer::watch;
 
 /// The init acts as the wrapper if it is started through a link with this name.
 pub const WRAPPER_NAME: &str = "rustc-wrapper";
-/// It is not on the `PATH`, where Meson and others would start to use it by themselves.
-const IN_RUNNER_IMAGE: &str = "/opt/sccache";
-/// sccache ends with this if it has failed itself. `rustc` ends with 1 or 101.
-const SCCACHE_FAILURE: i32 = 2;
 
 pub(super) fn connect(step: &Step, command: &mut Command, control: &Path) -> io::Result<()> {
     let own = ["RUSTC_WRAPPER", "CARGO_BUILD_RUSTC_WRAPPER", "SCCACHE_"];
-    let has_sccache = || find_sccache(step.variable("PATH").unwrap_or_default()).is_some();
-    if step.leaves_to_init(kept::cargo::TOOL, &own) || step.leaves_to_init("cargo", &own) && has_sccache() {
+    if step.leaves_to_init(kept::cargo::TOOL, &own) {
         command.env("RUSTC_WRAPPER", super::link_wrapper(control, WRAPPER_NAME)?);
     }
     Ok(())
@@ -35,74 +31,60 @@ pub fn run(control: &Path, words: &[OsString]) -> io::Result<i32> {
     if let Some(own) = configured_wrapper() {
         return Err(Command::new(own).args(words).exec());
     }
-    if !is_cacheable(arguments) {
-        return Err(Command::new(compiler).args(arguments).exec());
-    }
     let report = |error: &io::Error| warn("reuse a dependency of Cargo", error);
-    let kept = Compilation::open(control, compiler, arguments).inspect_err(report).unwrap_or(None);
-    if kept.as_ref().is_some_and(|kept| kept.replay().inspect_err(report).unwrap_or(false)) {
-        return Ok(0);
-    }
-    let broken = control.join("sccache-failed");
-    let url = std::env::var(super::URL_VARIABLE).ok().filter(|_| !broken.exists());
-    if let Some((url, program)) = url.zip(find_sccache(&std::env::var_os("PATH").unwrap_or_default())) {
-        let url = format!("{url}/{}", super::COMPILED);
-        let mut sccache = Command::new(program);
-        sccache.args(words).env("SCCACHE_WEBDAV_ENDPOINT", url).env("SCCACHE_IDLE_TIMEOUT", "60");
-        // A server for this job and user, because it runs the compilers with its own rights and settings.
-        let owner = digest((control, super::user_id()?));
-        sccache.env("SCCACHE_SERVER_UDS", format!("\\x00troupe-sccache-{owner}"));
-        // sccache's key has the variables that begin so.
-        sccache.envs(kept.as_ref().map(|kept| ("CARGO_TROUPE_MACRO_VARIABLES", &kept.macro_variables)));
-        match compile(&mut sccache, kept.as_ref()).map(|status| status.code()) {
-            Ok(Some(code)) if code != SCCACHE_FAILURE => return Ok(code),
-            _ => drop(std::fs::write(broken, "")),
+    if is_cacheable(arguments)
+        && let Ok(Some(kept)) = Compilation::open(control, compiler, arguments).inspect_err(report)
+    {
+        if kept.replay().inspect_err(report).unwrap_or(false) {
+            return Ok(0);
+        }
+        if let Some(code) = compile_and_record(words, &kept)? {
+            return Ok(code);
         }
     }
-    let status = compile(Command::new(compiler).args(arguments), kept.as_ref())?;
-    status.code().ok_or_else(|| io::Error::other(status.to_string()))
+    Err(Command::new(compiler).args(arguments).exec())
+}
+
+/// Returns the exit code. None if the compiler has not run, because it cannot be traced.
+fn compile_and_record(words: &[OsString], kept: &Compilation) -> io::Result<Option<i32>> {
+    let (reader, writer) = io::pipe()?;
+    let forwarding = thread::Builder::new().spawn(|| forward_messages(reader))?;
+    let mut trace = kept.new_trace();
+    let code = watch::run(words, writer, &mut trace)?;
+    let messages = forwarding.join().map_err(|_| io::ErrorKind::BrokenPipe)??;
+
+    if code == Some(0)
+        && let Err(error) = kept.record(&messages, &trace)
+    {
+        warn("keep a dependency of Cargo", &error);
+    }
+    Ok(code)
 }
 
 /// Passes each message on at once, because Cargo starts the next crate when it hears of this one's metadata.
-fn compile(command: &mut Command, kept: Option<&Compilation>) -> io::Result<ExitStatus> {
-    let Some(kept) = kept else { return command.status() };
-    let mut child = command.stderr(Stdio::piped()).spawn()?;
+fn forward_messages(compiler: PipeReader) -> io::Result<Vec<u8>> {
     let mut messages = Vec::new();
-    for line in BufReader::new(child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?).split(b'\n') {
+    for line in BufReader::new(compiler).split(b'\n') {
         let mut line = line?;
         line.push(b'\n');
         io::stderr().write_all(&line)?;
         messages.extend(line);
     }
-    let status = child.wait()?;
-    if status.success()
-        && let Err(error) = kept.record(&messages)
-    {
-        warn("keep a dependency of Cargo", &error);
-    }
-    Ok(status)
-}
-
-fn find_sccache(path: &OsStr) -> Option<PathBuf> {
-    find_program(IN_RUNNER_IMAGE.as_ref(), "sccache").or_else(|| find_program(path, "sccache"))
+    Ok(messages)
 }
 
 fn is_cacheable(arguments: &[OsString]) -> bool {
     let has = |text: &str| arguments.iter().any(|word| word.to_string_lossy().contains(text));
-    // sccache refuses to work with these.
-    let is_on = |name| std::env::var_os(name).is_some_and(|value| value == "1");
-    let is_incremental = is_on("CARGO_INCREMENTAL") || is_on("CARGO_BUILD_INCREMENTAL");
-    // In the project's own crates a macro may read any file, which sccache would not notice. Cargo marks what it has
-    // downloaded or vendored, and caps its lints.
+    // The project's own crates change too often. Cargo marks what it has downloaded or vendored, and caps its lints.
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
     let is_marked = |directory: &Path| {
         [".cargo-ok", ".cargo-checksum.json"].iter().any(|name| directory.join(name).exists())
     };
     let is_dependency = has("--cap-lints") && package.ancestors().any(is_marked);
-    // This variable decides whether unstable features compile, and is not in sccache's key.
+    // This variable decides whether unstable features compile, and is not in the key.
     let is_unlocked = std::env::var_os("RUSTC_BOOTSTRAP").is_some();
     // Code for the native processor may not run on another node.
-    is_dependency && !has("=native") && !is_incremental && !is_unlocked
+    is_dependency && !has("=native") && !is_unlocked
 }
 
 /// Returns the wrapper that a file of Cargo's settings names, because the variable overrides those. Cargo runs this

@@ -12,7 +12,7 @@ use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 
 use crate::launch::find_program;
 
-pub(super) const MODE_VARIABLE: &str = "ACTIONS_CACHE_MODE";
+const MODE_VARIABLE: &str = "ACTIONS_CACHE_MODE";
 /// Bounds the time that each step spends on listing a workspace.
 const MAX_LISTED_FILES: usize = 20_000;
 /// Where Debian, Alpine and Fedora list their installed packages.
@@ -77,7 +77,7 @@ impl Step {
     }
 
     pub(super) fn may_save(&self) -> bool {
-        may_save(self.variable(MODE_VARIABLE))
+        self.variable(MODE_VARIABLE).is_some_and(|mode| mode == "write")
     }
 
     /// Lists the files that have one of the names. A name that begins with `*` matches by its end. One with a `/` goes on
@@ -105,11 +105,6 @@ impl Step {
         let packages = PACKAGE_LISTS.map(|list| fs::read(list).ok());
         digest((std::env::consts::ARCH, packages, Vec::from_iter(programs.iter().map(identify))))
     }
-}
-
-/// Takes the value of [`MODE_VARIABLE`].
-pub(super) fn may_save(mode: Option<&OsStr>) -> bool {
-    mode.is_some_and(|mode| mode == "write")
 }
 
 pub(super) fn digest(value: impl Hash) -> String {

@@ -20,7 +20,6 @@ use super::catalog::{Catalog, Content, Hit, SegmentId};
 use super::object_kind::ObjectKind;
 use super::segment::{self, Draft, Hash};
 use super::tally::{self, Tally};
-use super::turborepo;
 use crate::error::{Error, Limit};
 use crate::request::Request;
 use crate::{Job, files};
@@ -179,7 +178,7 @@ impl BuildCache {
         let job = &self.job;
         match kind {
             ObjectKind::Compiled | ObjectKind::Downloads => job.check_may_save()?,
-            ObjectKind::Requested | ObjectKind::TurborepoTask => job.check_may_save_under_own_key()?,
+            ObjectKind::Requested => job.check_may_save_under_own_key()?,
         }
         self.loaded.get_or_init(|| self.load()).await;
         OBJECTS.check(self.catalog.lock().count() as u64 + 1)?;
@@ -198,11 +197,6 @@ impl BuildCache {
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {
             let _permit = permit;
-            if kind == ObjectKind::TurborepoTask
-                && !turborepo::is_build_with_outputs(file.reopen()?, size).unwrap_or(false)
-            {
-                return Ok(());
-            }
             let checksum = segment::shorten(files::file_digest(file.as_file())?);
             // Skip an object that is already cached with the same content. For example, sccache uploads the
             // same test object at every start.

@@ -8,7 +8,6 @@ pub(crate) mod protobuf;
 mod segment;
 mod tally;
 pub(crate) mod trees;
-mod turborepo;
 
 use std::sync::Arc;
 
@@ -33,9 +32,6 @@ pub(crate) async fn serve(
     let key = kind.key(&cache.job, cache.stamp.get(), name);
     let miss = || response::empty(StatusCode::NOT_FOUND);
     Ok(match method {
-        "GET" if kind == ObjectKind::TurborepoTask && name.ends_with("/artifacts/status") => {
-            response::json(&serde_json::json!({ "status": "enabled" }))
-        }
         "GET" | "HEAD" => {
             let Some(hit) = cache.find(key).await else { return Ok(miss()) };
             // sccache reads this object at each start, to try the cache.
@@ -50,13 +46,6 @@ pub(crate) async fn serve(
         // Reject Azure-style block uploads: a single block would be stored as if it were the whole object.
         "PUT" if request.query("comp").is_some() => {
             return Err(Error::Invalid("upload an object of the build cache in one request".to_owned()));
-        }
-        // Turborepo would warn of each refusal. It also posts statistics.
-        "PUT" | "POST"
-            if kind == ObjectKind::TurborepoTask
-                && (method == "POST" || cache.job.check_may_save_under_own_key().is_err()) =>
-        {
-            response::empty(StatusCode::OK)
         }
         "POST" if name == "troupe-warning" => {
             cache.receive_warning(request).await?;

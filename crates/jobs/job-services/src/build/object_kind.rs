@@ -1,7 +1,5 @@
 //! The kinds of object in the build cache, identified by a name's prefix.
 
-use domain::Resource;
-
 use super::segment::{self, Hash};
 use crate::Job;
 
@@ -13,21 +11,18 @@ pub(super) enum ObjectKind {
     Compiled,
     /// A package manager's or compiler's directory, which the job's init stores when the job ends.
     Downloads,
-    TurborepoTask,
 }
 
 impl ObjectKind {
     pub(super) fn of(name: &str) -> Self {
         match name.split_once('/') {
             Some(("troupe-downloads", _)) => Self::Downloads,
-            Some(("troupe-turborepo", _)) => Self::TurborepoTask,
             Some(("troupe-compiled", _)) => Self::Compiled,
             _ => Self::Requested,
         }
     }
 
-    /// Only what is compiled is shared with other jobs of a workflow. Another job downloads other packages, and
-    /// Turborepo does not know the values of a matrix. Both kinds may hold what only secrets give, so forks get neither.
+    /// Only what is compiled is shared with other jobs of a workflow. Another job downloads other packages.
     pub(super) fn key(self, job: &Job, stamp: Option<&String>, name: &str) -> Hash {
         if self == Self::Requested {
             return segment::object_key(name);
@@ -39,7 +34,7 @@ impl ObjectKind {
         }
         let state = job.state();
         let id = job.attempt.job;
-        let workflow = state.runs().get(&id.run).map(|run| (&run.path, run.event.may_use(Resource::Secrets)));
+        let workflow = state.runs().get(&id.run).map(|run| &run.path);
         let own = state.jobs().get(&id).map(|job| (&job.key, &job.name));
         segment::object_key(&serde_json::json!([workflow, own, name]).to_string())
     }

@@ -2,7 +2,7 @@
 //!
 //! Cargo starts with its own `target` and runs every build script. The wrapper answers a call of the compiler from
 //! the kept directory if its inputs are unchanged. There, each call has a folder with its outputs in `out`, what it
-//! has printed in `messages`, and a `checksum` of its sources and outputs.
+//! has printed in `messages`, what its [macros] may have read, and a `checksum` of its inputs and outputs.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -14,15 +14,12 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use super::KeptDirectory;
-use crate::compilers::archive::{self, Files};
+use super::macros::{self, MacroTrace};
+use crate::compilers::archive::{self, Files, MAX_BYTES};
 use crate::compilers::step::{Step, digest};
 use crate::compilers::user_id;
 
 pub(in crate::compilers) const TOOL: &str = "cargo-directory";
-/// sccache serves the rest. Its objects are compressed and shared by jobs, so directories must not evict them.
-const MAX_BYTES: u64 = 512 << 20;
-/// A shorter name would be found in any program.
-const MIN_VARIABLE_BYTES: usize = 4;
 
 /// One call of the compiler.
 pub(in crate::compilers) struct Compilation {
@@ -30,8 +27,10 @@ pub(in crate::compilers) struct Compilation {
     out_dir: PathBuf,
     /// Cargo has the compiler put this into the name of each output.
     suffix: String,
-    /// Identifies the variables that the crate's macros may read.
-    pub(in crate::compilers) macro_variables: String,
+    /// Where the compiler finds other crates, and puts this one.
+    crate_folders: Vec<PathBuf>,
+    /// The job's temporary directory.
+    temp: PathBuf,
 }
 
 impl Compilation {
@@ -52,22 +51,23 @@ impl Compilation {
         let directory = step.temp.join(format!("troupe-cargo-{}", user_id()?));
         let toolchain = prepare(&step, control, &directory, compiler)?;
         let mut crates = Vec::new();
-        let mut named = BTreeMap::new();
+        let searched = values(&words, "-L").filter_map(|path| path.strip_prefix("dependency="));
+        let mut crate_folders: Vec<PathBuf> = searched.chain([out_dir]).map(PathBuf::from).collect();
         for (_, path) in values(&words, "--extern").filter_map(|value| value.split_once('=')) {
-            let content = fs::read(path)?;
-            if has_ending(path, "so") {
-                named.extend(variables_named_in(&content));
-            }
-            crates.push(digest(content));
+            crates.push(digest(fs::read(path)?));
+            crate_folders.push(path.into());
         }
-        let macro_variables = digest(named);
         let variables =
             BTreeMap::from_iter(env::vars_os().filter(|(name, _)| {
                 name.as_encoded_bytes().starts_with(b"CARGO_") && name != "CARGO_MAKEFLAGS"
             }));
-        let folder =
-            directory.join(digest((toolchain, current, &words, crates, variables, &macro_variables)));
-        Ok(Some(Self { folder, out_dir: out_dir.into(), suffix: suffix.to_owned(), macro_variables }))
+        let folder = directory.join(digest((toolchain, current, &words, crates, variables)));
+        let suffix = suffix.to_owned();
+        Ok(Some(Self { folder, out_dir: out_dir.into(), suffix, crate_folders, temp: step.temp }))
+    }
+
+    pub(in crate::compilers) fn new_trace(&self) -> MacroTrace {
+        MacroTrace::new(&self.crate_folders, &self.suffix)
     }
 
     /// Leaves the files and messages that the compiler would. Returns false if it must run.
@@ -91,7 +91,7 @@ impl Compilation {
     }
 
     /// Call when the compiler has succeeded. Cargo's lock on `target` keeps others from making the same call.
-    pub(in crate::compilers) fn record(&self, messages: &[u8]) -> io::Result<()> {
+    pub(in crate::compilers) fn record(&self, messages: &[u8], trace: &MacroTrace) -> io::Result<()> {
         let _missing = fs::remove_dir_all(&self.folder);
         let outputs = self.folder.join("out");
         fs::create_dir_all(&outputs)?;
@@ -101,33 +101,47 @@ impl Compilation {
                 super::link_or_copy(&self.out_dir.join(&name), &outputs.join(&name))?;
             }
         }
+
+        let sources: Vec<PathBuf> = self.read_list()?.lines().filter_map(source_in_line).collect();
+        if !trace.save(&self.folder, &sources, &self.temp)? {
+            return fs::remove_dir_all(&self.folder);
+        }
         fs::write(self.folder.join("messages"), messages)?;
         fs::write(self.folder.join("checksum"), self.checksum()?)
     }
 
-    /// Covers the files and variables that the compiler has listed, as they are now. It also covers the outputs, which
-    /// a step can change through their links in `target`.
+    /// Returns the compiler's list of the files and variables that it has read.
+    fn read_list(&self) -> io::Result<String> {
+        let outputs = self.folder.join("out");
+        let list = archive::list(&outputs)?.into_iter().find(|(name, _)| has_ending(name, "d"));
+        let (name, _) = list.ok_or(io::ErrorKind::NotFound)?;
+        Ok(String::from_utf8_lossy(&fs::read(outputs.join(name))?).into_owned())
+    }
+
+    /// Covers the inputs as they are now. It also covers the outputs, which a step can change through their links in
+    /// `target`.
     fn checksum(&self) -> io::Result<String> {
         let outputs = self.folder.join("out");
         let mut digests = BTreeMap::new();
-        let mut list = None;
         for (name, _) in archive::list(&outputs)? {
             let content = fs::read(outputs.join(&name))?;
-            if has_ending(&name, "d") {
-                list = Some(String::from_utf8_lossy(&content).into_owned());
-            }
             digests.insert(name, digest(content));
         }
+
         let mut inputs = Vec::new();
-        for line in list.ok_or(io::ErrorKind::NotFound)?.lines() {
+        for line in self.read_list()?.lines() {
             if let Some(variable) = line.strip_prefix("# env-dep:") {
                 inputs.push(digest(variable.split('=').next().and_then(env::var_os)));
-            } else if let Some(source) = line.strip_suffix(':') {
-                inputs.push(digest(fs::read(source.replace("\\ ", " "))?));
+            } else if let Some(source) = source_in_line(line) {
+                inputs.push(digest(fs::read(source)?));
             }
         }
-        Ok(digest((digests, inputs)))
+        Ok(digest((digests, inputs, macros::checksum(&self.folder)?)))
     }
+}
+
+fn source_in_line(line: &str) -> Option<PathBuf> {
+    line.strip_suffix(':').map(|source| source.replace("\\ ", " ").into())
 }
 
 /// Restores the directory while other calls wait. Returns a digest of the toolchain, taken once for each run of Cargo.
@@ -179,15 +193,6 @@ fn has_known_inputs(words: &[&str]) -> bool {
     is_known && !words.iter().any(names_file) && words.iter().any(|word| word.starts_with("--emit=dep-info"))
 }
 
-/// The compiler does not list the variables that a macro reads, but the macro's library holds their names.
-fn variables_named_in(library: &[u8]) -> impl Iterator<Item = (OsString, OsString)> {
-    let words = library.split(|byte| !matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
-    let words = Vec::from_iter(words.filter(|word| word.len() >= MIN_VARIABLE_BYTES)).join(&b' ');
-    let words = String::from_utf8_lossy(&words).into_owned();
-    env::vars_os()
-        .filter(move |(name, _)| name.len() >= MIN_VARIABLE_BYTES && words.contains(&*name.to_string_lossy()))
-}
-
 /// Returns the files of the calls that were made since a time, as far as they fit.
 pub(super) fn select(directory: &Path, used_since: SystemTime) -> io::Result<Files> {
     let mut calls = BTreeMap::<PathBuf, Files>::new();
@@ -200,7 +205,7 @@ pub(super) fn select(directory: &Path, used_since: SystemTime) -> io::Result<Fil
         })
     };
     let mut calls = Vec::from_iter(calls.into_values().filter(is_used));
-    // Libraries go last, because sccache has only those.
+    // Libraries go last, because macros and build scripts hold up more of a build.
     calls
         .sort_by_key(|files| (files.iter().any(|(path, _)| has_ending(path, "rmeta")), archive::size(files)));
     let mut bytes = 0;
@@ -241,12 +246,13 @@ mod tests {
                 folder: path("kept"),
                 out_dir: path(""),
                 suffix: "-1".to_owned(),
-                macro_variables: String::new(),
+                crate_folders: Vec::new(),
+                temp: path(""),
             };
             fs::write(path("the source.rs"), "").unwrap();
             fs::write(path("a-1.d"), format!("{}:\n", path("the\\ source.rs").display())).unwrap();
             fs::write(path("liba-1.rlib"), "code").unwrap();
-            call.record(b"").unwrap();
+            call.record(b"", &call.new_trace()).unwrap();
             fs::remove_file(path("liba-1.rlib")).unwrap();
             assert!(call.replay().unwrap());
             assert_eq!(fs::read(path("liba-1.rlib")).unwrap(), b"code");

@@ -7,13 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use job_protocol::wire::COMPILER_CACHES_VARIABLE;
-
 use super::KeptDirectory;
+use super::go_outputs::{PACKAGE_START, is_reusable};
 use crate::compilers::archive::{self, Files};
-use crate::compilers::build_cache::{BuildCache, warn};
-use crate::compilers::go::{self, PACKAGE_START, TEST_LOG, may_include_project_headers};
+use crate::compilers::build_cache::warn;
 use crate::compilers::step::Step;
 
 pub(super) const TOOL: &str = "go-directory";
@@ -21,14 +18,10 @@ pub(super) const TOOL: &str = "go-directory";
 const ADDITIONS: &str = "go-additions";
 /// For such a job if nothing is released from its cache. The object has all that a run has used of both.
 const FALLBACK: &str = "go-fallback";
-/// For a job whose work forks may read.
-const SHARING: &str = "go-sharing";
-/// Go takes an output as the result of a test only if its last line begins so.
-const TEST_RESULT: &[u8] = b"ok  \t";
 
-/// Restores the cache before the first script that sees a module. Other scripts fetch single objects.
+/// Restores the cache before the first script that sees a module.
 pub(in crate::compilers) fn connect(step: &Step, command: &mut Command, control: &Path) -> io::Result<()> {
-    let Some(caches) = step.directory("XDG_CACHE_HOME", ".cache") else { return go::connect(step, command) };
+    let Some(caches) = step.directory("XDG_CACHE_HOME", ".cache") else { return Ok(()) };
     let path = caches.join("go-build");
     if step.leaves_to_init(ADDITIONS, &["GOCACHE"]) {
         return extend_own_cache(step, command, control, &path);
@@ -39,17 +32,18 @@ pub(in crate::compilers) fn connect(step: &Step, command: &mut Command, control:
         command.env("GOCACHE", step.temp.join("troupe-fresh-go-build"));
         return Ok(());
     }
-    if !step.leaves_to_init(TOOL, &["GOCACHE"]) || !sees_module(step) {
-        return go::connect(step, command);
-    }
-    if is_kept {
+    if is_kept || !step.leaves_to_init(TOOL, &["GOCACHE"]) || !sees_module(step) {
         return Ok(());
     }
     directory(step, TOOL, &path).restore(step, control, |draft| merge(draft, &path))
 }
 
+/// Git's index also names the modules that lie deep in the workspace.
 fn sees_module(step: &Step) -> bool {
+    let name = b"go.mod\0";
+    let is_listed = |index: Vec<u8>| index.windows(name.len()).any(|some| some == name);
     !step.files_named(&["go.mod", "go.work"]).is_empty()
+        || fs::read(step.workspace.join(".git/index")).is_ok_and(is_listed)
 }
 
 fn directory<'a>(step: &Step, tool: &'static str, path: &'a Path) -> KeptDirectory<'a> {
@@ -118,26 +112,6 @@ fn is_action(path: &Path) -> bool {
     path.to_string_lossy().ends_with("-a")
 }
 
-/// Stores the actions among `files` as single objects too. A fork finds those only if it has their sources.
-pub(super) fn share(directory: &Path, files: &Files) -> io::Result<()> {
-    if !std::env::var(COMPILER_CACHES_VARIABLE).is_ok_and(|tools| tools.contains(SHARING)) {
-        return Ok(());
-    }
-    let id = |path: &Path| {
-        let (digits, _) = path.file_name()?.to_str()?.split_once('-')?;
-        Some(BASE64_STANDARD.encode(hex::decode(digits).ok()?))
-    };
-    let mut cache = BuildCache::from_environment();
-    for (path, _) in files.iter().filter(|(path, _)| is_action(path)) {
-        if let Some(file) = output_of(&directory.join(path))
-            && let Some((action, output)) = id(path).zip(id(&file))
-        {
-            go::upload(&action, &output, &directory.join(file), &mut cache)?;
-        }
-    }
-    Ok(())
-}
-
 /// The cache may have entries already, from an action or a snapshot.
 fn merge(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
@@ -188,20 +162,6 @@ fn output_of(action: &Path) -> Option<PathBuf> {
     let id = entry.strip_prefix("v1 ")?.split(' ').nth(1)?;
     let folder = id.get(..2).filter(|_| id.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
     Some(format!("{folder}/{id}-d").into())
-}
-
-/// Results of tests are left out rather than expired: they hold what the tests have printed, and Go's expiry compares
-/// the clocks of two nodes.
-fn is_reusable(mut output: &File) -> io::Result<bool> {
-    let mut bytes = Vec::new();
-    output.take(PACKAGE_START.len() as u64).read_to_end(&mut bytes)?;
-    if bytes != PACKAGE_START {
-        output.read_to_end(&mut bytes)?;
-    }
-    let last_line = bytes.rsplit(|byte| *byte == b'\n').nth(1).unwrap_or_default();
-    Ok(!bytes.starts_with(TEST_LOG)
-        && !last_line.starts_with(TEST_RESULT)
-        && !may_include_project_headers(output))
 }
 
 #[cfg(test)]

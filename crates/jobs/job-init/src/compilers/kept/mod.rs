@@ -5,7 +5,10 @@
 //! the base, and then the restored files.
 
 pub(super) mod cargo;
+mod elf;
 pub(super) mod go;
+mod go_outputs;
+mod macros;
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -131,6 +134,5 @@ fn store(note: &Path) -> io::Result<()> {
     if archive::size(&new) < archive::size(&files) / NEW_SHARE {
         return Ok(());
     }
-    archive::store(object, directory, files, Path::new(temp))?;
-    if tool == go::TOOL { go::share(directory, &new) } else { Ok(()) }
+    archive::store(object, directory, files, Path::new(temp))
 }
