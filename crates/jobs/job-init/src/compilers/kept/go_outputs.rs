@@ -58,22 +58,22 @@ pub(super) fn is_reusable(mut output: &File) -> io::Result<bool> {
 /// The standard library belongs to the toolchain. Outside of it, C may include any header of the machine.
 fn has_only_fixed_headers(package: &File) -> io::Result<bool> {
     let members = list_members(package);
-    if let Some(object) = members
-        .iter()
-        .find(|member| member.name == FIRST_CGO_OBJECT)
-    {
-        return Ok(contains(&read_start(package, object)?, STANDARD_DIRECTORY));
-    }
-
+    let mut objects = Vec::new();
     for member in members
         .iter()
         .filter(|member| member.name != EXPORTS && member.name != GO_OBJECT)
     {
-        if !is_fixed_assembly(&read_start(package, member)?) {
-            return has_standard_flag(package, &members);
-        }
+        objects.push(read_start(package, member)?);
     }
-    Ok(true)
+
+    let has_fixed_paths = if members.iter().any(|member| member.name == FIRST_CGO_OBJECT) {
+        objects
+            .iter()
+            .any(|object| contains(object, STANDARD_DIRECTORY))
+    } else {
+        objects.iter().all(|object| is_fixed_assembly(object))
+    };
+    Ok(has_fixed_paths || has_standard_flag(package, &members)?)
 }
 
 /// Accepts the paths of the standard library, and of downloaded modules, which never change. With `-trimpath`, such a
