@@ -37,18 +37,13 @@ struct Member {
 /// the clocks of two nodes.
 pub(super) fn is_reusable(mut output: &File) -> io::Result<bool> {
     let mut bytes = Vec::new();
-    output
-        .take(PACKAGE_START.len() as u64)
-        .read_to_end(&mut bytes)?;
+    output.take(PACKAGE_START.len() as u64).read_to_end(&mut bytes)?;
     if bytes == PACKAGE_START {
         return has_only_fixed_headers(output);
     }
 
     output.read_to_end(&mut bytes)?;
-    let last_line = bytes
-        .rsplit(|byte| *byte == b'\n')
-        .nth(1)
-        .unwrap_or_default();
+    let last_line = bytes.rsplit(|byte| *byte == b'\n').nth(1).unwrap_or_default();
     let heading = &bytes[..bytes.len().min(HEADING_BYTES)];
     // Go generates all sources of a package again if one is missing.
     let is_from_cgo = heading.starts_with(CGO_SOURCE) && !contains(heading, STANDARD_AUTHORS);
@@ -59,17 +54,12 @@ pub(super) fn is_reusable(mut output: &File) -> io::Result<bool> {
 fn has_only_fixed_headers(package: &File) -> io::Result<bool> {
     let members = list_members(package);
     let mut objects = Vec::new();
-    for member in members
-        .iter()
-        .filter(|member| member.name != EXPORTS && member.name != GO_OBJECT)
-    {
+    for member in members.iter().filter(|member| member.name != EXPORTS && member.name != GO_OBJECT) {
         objects.push(read_start(package, member)?);
     }
 
     let has_fixed_paths = if members.iter().any(|member| member.name == FIRST_CGO_OBJECT) {
-        objects
-            .iter()
-            .any(|object| contains(object, STANDARD_DIRECTORY))
+        objects.iter().any(|object| contains(object, STANDARD_DIRECTORY))
     } else {
         objects.iter().all(|object| is_fixed_assembly(object))
     };
@@ -106,18 +96,12 @@ fn read_member(archive: &File, at: u64) -> Option<Member> {
     archive.read_exact_at(&mut header, at).ok()?;
     let name = String::from_utf8_lossy(&header[..16]).trim_end().to_owned();
     let size = str::from_utf8(&header[48..58]).ok()?.trim().parse().ok()?;
-    Some(Member {
-        name,
-        offset: at + header.len() as u64,
-        size,
-    })
+    Some(Member { name, offset: at + header.len() as u64, size })
 }
 
 fn read_start(archive: &File, member: &Member) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; member.size.min(MAX_SEARCHED_BYTES) as usize];
-    archive
-        .read_exact_at(&mut bytes, member.offset)
-        .map(|()| bytes)
+    archive.read_exact_at(&mut bytes, member.offset).map(|()| bytes)
 }
 
 fn position(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
