@@ -168,7 +168,8 @@ async fn go_reuses_cgo_and_assembly_of_the_standard_library_but_not_of_the_proje
     let main = "package main\n// #include \"include/a.h\"\nimport \"C\"\nimport \"a/data\"
         func main() { println(\"got\", C.A, data.A) }";
     let assembly = "#include \"../include/a.h\"\nDATA ·A(SB)/8, $A\nGLOBL ·A(SB), 16, $8\n";
-    let script = "export GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc GOFLAGS=-trimpath; go build -v; ./a
+    let script =
+        "export GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc GOFLAGS=-trimpath; go build -v; ./a
         grep -h '^const _Ciconst_A' $(go list -compiled -f '{{join .CompiledGoFiles \" \"}}')";
     let files = [
         ("script", script),

@@ -125,7 +125,7 @@ pub(super) async fn describe(
         other => other.to_owned(),
     };
     let docker = match cluster_state::docker_access(repo, &inputs.event) {
-        _ if inputs.is_builder => "none, because a snapshot cannot hold an engine",
+        _ if crate::reuse::builds_snapshot(running) => "none, because a snapshot cannot hold an engine",
         DockerAccess::Rootful => "an engine of its own, with root on the node",
         DockerAccess::Rootless => "a rootless engine, which starts at its first use",
         DockerAccess::Denied(_) => "none",

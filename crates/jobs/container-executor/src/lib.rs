@@ -1,5 +1,5 @@
 //! The executor whose machines are containers on this node. They share directories with the node, so it moves most files
-//! by renaming them. It alone knows of mounts, snapshots, warm containers and the engines of jobs.
+//! by renaming them. It alone knows of mounts, warm containers and the engines of jobs. [`reuse`] has its shortcuts.
 
 // Proving that a future is `Send` takes a step for each type that it holds.
 #![recursion_limit = "256"]

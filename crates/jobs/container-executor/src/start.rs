@@ -108,7 +108,7 @@ impl PreparedContainer<'_> {
         let start_new = || executor.engine.start(spec.clone());
         let id = running.retry_engine(|| image.with_repull(start_new)).await?;
 
-        if let Some(engine) = executor.engine.preparing().filter(|_| !reuse::reads_changes(running))
+        if let Some(engine) = executor.engine.preparing().filter(|_| !reuse::builds_snapshot(running))
             && let Some(process) = running.unless_killed(engine.first_process(&id)).await?
         {
             self.machine.first_process.get_or_init(|| process);
@@ -200,7 +200,7 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
         return false;
     }
     // These attempts build a snapshot of a job's set-up, or repeat a job to compare its artifacts.
-    if reuse::reads_changes(running) || inputs.is_rebuild {
+    if reuse::builds_snapshot(running) || inputs.is_rebuild {
         return false;
     }
 

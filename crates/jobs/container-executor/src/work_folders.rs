@@ -183,11 +183,9 @@ impl Drop for WorkFolders {
 /// Returns whether the node's engine must mount the workspace somewhere else too. It cannot safely do that with a
 /// container's folder. The builder of a snapshot answers for the whole job, because tools such as pnpm install
 /// differently on a mount.
-fn are_shared(RunningAttempt { node, task, inputs, .. }: &RunningAttempt) -> bool {
-    let state = node.replica.view();
-    let own = task.attempt.job;
-    let origin = state.purpose(own.run).snapshot_origin().or(inputs.is_builder.then_some(own));
-    let whole = origin.and_then(|job| state.job_spec(job).ok().flatten());
+fn are_shared(running: &RunningAttempt) -> bool {
+    let inputs = &running.inputs;
+    let whole = crate::reuse::whole_job(running);
     let docker = inputs.repo.as_ref().map(|(_, repo)| cluster_state::docker_access(repo, &inputs.event));
     // An action of the workspace is taken to be as in the commit. Only one that the commit lacks is unknown.
     let needs_container = |step: &StepSpec| {

@@ -21,7 +21,7 @@ const SLOW_CREATION_FAULT_AFTER: Duration = LONGEST_START;
 /// The evidence that an engine starts no containers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StartFault {
-    #[error("it answers pings, but has not started a container that was asked for {} s ago", .0.as_secs())]
+    #[error("it answers pings, but has left a request to start a container unanswered for {} s", .0.as_secs())]
     Unanswered(Duration),
     #[error("it answers pings, but cannot start even an empty container: {0}")]
     TrialFailed(String),

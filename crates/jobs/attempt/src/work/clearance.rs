@@ -16,7 +16,7 @@ pub trait Clearance: Send + Sync {
 /// Why an attempt may not go on.
 #[derive(Debug, thiserror::Error)]
 pub enum StartRefused {
-    #[error("cannot go on here any more: {0}")]
+    #[error("the cluster has refused to let this attempt continue: {0}")]
     ByCluster(Refusal),
     #[error("{0}")]
     TooLarge(String),
