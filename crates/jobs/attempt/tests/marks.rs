@@ -10,7 +10,7 @@ use domain::{ActionSource, EventKind};
 use workflow::Remote;
 use workflow::model::{Files, PinResult};
 
-use walk::{FirstMark, Project};
+use walk::{FirstMark, Project, WalkedJob};
 
 const PATH: &str = ".github/workflows/ci.yml";
 const SECRETS: [(&str, &str); 5] = [
@@ -135,12 +135,15 @@ impl Files for Tree {
     }
 }
 
-/// Returns the mark of each job that a push runs.
-fn marks(text: String, secrets: &[(&str, &str)]) -> Vec<Option<FirstMark>> {
+fn jobs_of_push(text: String, secrets: &[(&str, &str)]) -> Vec<WalkedJob> {
     let secrets = secrets.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let project = Project { name: "acme/app", files: &Tree(text), secrets, outputs: BTreeMap::new() };
-    let jobs = walk::walk(&project, PATH, &walk::event(EventKind::Push, "main"));
-    jobs.iter().map(|job| job.mark).collect()
+    walk::walk(&project, PATH, &walk::event(EventKind::Push, "main"))
+}
+
+/// Returns the mark of each job that a push runs.
+fn marks(text: String, secrets: &[(&str, &str)]) -> Vec<Option<FirstMark>> {
+    jobs_of_push(text, secrets).iter().map(|job| job.mark).collect()
 }
 
 fn steps_and_causes(text: String, secrets: &[(&str, &str)]) -> Vec<Expected> {
@@ -266,6 +269,16 @@ fn secret_for_a_container_marks_the_first_step_but_a_registry_login_does_not() {
         ),
     ];
     check(&SECRETS, &table);
+}
+
+#[test]
+fn login_for_a_registry_does_not_foretell_a_mark() {
+    let login =
+        in_job("container: { image: tools, credentials: { username: a, password: '${{ secrets.KEY }}' } }");
+    for (case, expected) in [(login, false), (Case { last: "run: 'send ${{ secrets.KEY }}'", ..login }, true)]
+    {
+        assert_eq!(jobs_of_push(case.text(), &SECRETS)[0].may_mark, expected, "{case:?}");
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Decides which of the images and volumes that a node created are removed next.
 
+use std::collections::BTreeSet;
+
 pub use safe_fs::space::{Budget, DiskSpace, Reason};
 
 /// Returns what one side's `own` bytes count for in a budget of `limit`, beside the `other` side's. Mirrors are one side,
@@ -69,10 +71,10 @@ pub(crate) struct Item {
     pub(crate) used: u64,
 }
 
-/// Returns the items last used before `time`, least recently used first.
-pub(crate) fn candidates(mut items: Vec<Item>, time: u64) -> Vec<Item> {
+/// Returns the items last used before `time`, least recently used first. Those with `spent` ids precede all others.
+pub(crate) fn candidates(mut items: Vec<Item>, time: u64, spent: &BTreeSet<String>) -> Vec<Item> {
     items.retain(|item| item.used < time);
-    items.sort_by_key(|item| item.used);
+    items.sort_by_key(|item| (!spent.contains(&item.id), item.used));
     items
 }
 
@@ -88,11 +90,12 @@ mod tests {
     }
 
     #[test]
-    fn least_recently_used_goes_first_and_recently_used_stays() {
+    fn spent_and_least_recently_used_go_first_and_recently_used_stays() {
         let item = |kind, used: u64| Item { kind, id: used.to_string(), bytes: 1, used };
         let all =
             vec![item(Kind::Image, 3), item(Kind::Image, 5), item(Kind::Volume, 1), item(Kind::Image, 2)];
-        let order: Vec<_> = candidates(all, 5).into_iter().map(|item| item.used).collect();
-        assert_eq!(order, [1, 2, 3]);
+        let spent = BTreeSet::from(["3".to_owned(), "5".to_owned()]);
+        let order: Vec<_> = candidates(all, 5, &spent).into_iter().map(|item| item.used).collect();
+        assert_eq!(order, [3, 1, 2]);
     }
 }

@@ -75,6 +75,10 @@ pub trait PreparingEngine: Send + Sync {
     /// only by other means.
     fn pull_for_job_engine<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
 
+    /// Returns whether a job's rootful engine has Docker's classic image store. Only that one takes a loaded layer for the
+    /// registry's. containerd's store downloads it again, or has an image that it cannot save or push (moby#49784).
+    fn has_classic_store<'a>(&'a self, engine: &'a ContainerId) -> BoxFuture<'a, Result<bool, Error>>;
+
     /// Copies the local images with these ids into a job's own engine. They have no names there.
     fn load_images<'a>(
         &'a self,

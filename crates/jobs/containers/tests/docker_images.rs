@@ -221,6 +221,20 @@ async fn built_image_is_removed_with_its_node() -> Result {
 }
 
 #[tokio::test]
+async fn stages_for_one_attempt_are_removed_with_their_node() -> Result {
+    let bench = Bench::new(139, DockerOptions::default())?;
+    let action = bench.action("action", &format!("{STAMP}\nFROM {IMAGE}\nCOPY --from=0 /stamp /"))?;
+    bench.stamp(&action, 1, BuildLayers::Fresh(None)).await?;
+    let label = format!("--filter=label=troupe.node={}", bench.node);
+    let stages = || said(&["images", "--quiet", "--filter=dangling=true", &label]);
+    assert_eq!(stages()?.is_empty(), is_podman()?, "builds on Podman leave no stages");
+
+    bench.executor.remove_all(PATIENCE).await?;
+    assert_eq!(stages()?, "");
+    Ok(())
+}
+
+#[tokio::test]
 async fn files_of_an_image_are_found_before_it_runs() -> Result {
     let mut bench = Bench::new(35, DockerOptions::default())?;
     // A crash has left the container of an earlier look.

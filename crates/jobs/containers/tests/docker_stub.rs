@@ -247,7 +247,7 @@ fn lease() -> Lease {
 
 #[tokio::test]
 async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
-    let stub = Stub::new(LONG)?;
+    let stub = Stub::with(DockerOptions { pull_after: LONG, ..DockerOptions::default() })?;
     let sidecars = stub.executor.sidecars().ok_or("the engine runs sidecars")?;
     let own = ("me".to_owned(), "secret".to_owned());
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
@@ -295,6 +295,42 @@ async fn withdrawn_tag_fails_also_in_a_later_outage() -> Result {
 
     for said in [Say::This(404, r#"{"message":"manifest unknown"}"#), down] {
         stub.says(Method::POST, "fromImage=team", said);
+        let had = stub.executor.ensure_image("team/tool:1").await;
+        assert!(matches!(&had, Err(Error::ImageMissing { .. })), "{had:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_long_wait_in_vain_only_a_release_asks_again() -> Result {
+    let pull_stall = Duration::from_secs(2);
+    let stub = stub_with_own_tag(DockerOptions { pull_stall, ..DockerOptions::default() }).await?;
+    let ensure = |freshness| stub.executor.ensure_image_as("team/tool:1", None, freshness);
+    stub.says(Method::POST, "fromImage=team", Say::Nothing);
+    assert!(ensure(Freshness::Recent).await?.warning.is_some());
+
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    for (freshness, warns) in
+        [(Freshness::Recent, true), (Freshness::Confirmed, false), (Freshness::Recent, false)]
+    {
+        assert_eq!(ensure(freshness).await?.warning.is_some(), warns, "{freshness:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn pulled_tag_is_checked_again_although_its_image_is_not_the_nodes() -> Result {
+    // Without a list of images, the node claims none.
+    let stub = Stub::new(LONG)?;
+    let found = r#"{"Id":"sha256:a","RepoTags":["team/tool:1"],"RepoDigests":["team/tool@sha256:a"]}"#;
+    stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
+    stub.says(Method::GET, "/images/team/tool:1/json", Say::This(200, found));
+    let login = ("me".to_owned(), "secret".to_owned());
+    stub.executor.ensure_image_as("team/tool:1", Some(&login), Freshness::Recent).await?;
+    stub.executor.ensure_image("team/tool:1").await?;
+
+    stub.says(Method::POST, "fromImage=team", Say::This(404, r#"{"message":"manifest unknown"}"#));
+    for _ in 0..2 {
         let had = stub.executor.ensure_image("team/tool:1").await;
         assert!(matches!(&had, Err(Error::ImageMissing { .. })), "{had:?}");
     }

@@ -111,7 +111,6 @@ impl Situation {
                 Denial::ProtectedRef
             }
             Basis::EarlierAnswers if self.is_rerun => Denial::Rerun,
-            Basis::EarlierAnswers if self.may_act_outside => Denial::MayActOutside,
             _ => return Ok(()),
         })
     }
@@ -127,6 +126,13 @@ impl Situation {
             _ if self.has_environment => Denial::Environment,
             _ if event.trust() < terms.lowest_trust => Denial::Trust(event.trust()),
             Basis::Names | Basis::EarlierAnswers if self.follows_effects => Denial::AfterEffects,
+            // The later runs of this job would not take the work either. That of a protected ref also serves other refs,
+            // where a condition may keep the job from acting.
+            Basis::EarlierAnswers
+                if self.may_act_outside && event.privilege() != TrustLevel::ProtectedRef =>
+            {
+                Denial::MayActOutside
+            }
             _ => return Ok(()),
         })
     }

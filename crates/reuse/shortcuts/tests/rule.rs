@@ -67,16 +67,18 @@ fn job_that_releases_or_asks_to_be_fresh_takes_no_shortcut() {
 }
 
 #[test]
-fn job_that_may_ship_takes_no_earlier_answers_but_keeps_its_own() {
+fn job_that_may_ship_takes_no_earlier_answers_and_keeps_only_those_that_others_can_take() {
     let main = Event { git_ref: "refs/heads/main".into(), ..Event::new(EventKind::Push) };
-    for (job, denial) in [
-        (job(main), Denial::ProtectedRef),
-        (Situation { is_rerun: true, ..usual() }, Denial::Rerun),
-        (Situation { may_act_outside: true, ..usual() }, Denial::MayActOutside),
+    for (job, denial, keeps) in [
+        (job(main.clone()), Denial::ProtectedRef, true),
+        (Situation { may_act_outside: true, ..job(main) }, Denial::ProtectedRef, true),
+        (Situation { is_rerun: true, ..usual() }, Denial::Rerun, true),
+        (Situation { may_act_outside: true, ..usual() }, Denial::MayActOutside, false),
+        (Situation { may_act_outside: true, is_rerun: true, ..usual() }, Denial::MayActOutside, false),
     ] {
         assert_eq!(allowed(&job), [Content, Names], "{denial}");
         assert_eq!(job.check_may_take(&terms(EarlierAnswers)), Err(denial));
-        assert_eq!(job.check_may_keep(&terms(EarlierAnswers)), Ok(()));
+        assert_eq!(job.check_may_keep(&terms(EarlierAnswers)).is_ok(), keeps, "{denial}");
     }
 }
 

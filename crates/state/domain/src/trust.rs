@@ -44,7 +44,8 @@ macro_rules! resources {
                 }
             }
 
-            fn lowest_level(self) -> TrustLevel {
+            #[must_use]
+            pub const fn lowest_level(self) -> TrustLevel {
                 match self {
                     $(Self::$resource => TrustLevel::$level,)*
                 }

@@ -1,6 +1,6 @@
 //! Reads what the rule for shortcuts needs to know of an attempt.
 
-use domain::NetworkRules;
+use domain::{NetworkRules, Timestamp};
 use job_context::job_secrets::JobSecrets;
 use shortcuts::node_payoffs::AttemptPayoffs;
 use shortcuts::stamp::period_start;
@@ -47,6 +47,8 @@ pub(crate) fn read(
         None => Err(Denial::NoRepository),
     };
     let began = state.attempts().get(&task.attempt).map_or(state.now(), |attempt| attempt.placed_at);
-    let period = period_start(repo.created_at, began, node.options.snapshot_lifetime);
+    // Each local run registers its repository anew, and finds the stages of earlier builds in the machine's engine.
+    let registered = if node.options.is_for_local_run { Timestamp::default() } else { repo.created_at };
+    let period = period_start(registered, began, node.options.snapshot_lifetime);
     JobShortcuts::new(situation, rights, period, payoffs)
 }

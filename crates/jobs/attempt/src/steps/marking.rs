@@ -39,7 +39,7 @@ impl MarkRules {
             return true;
         }
         !self.secrets.is_empty() && {
-            let reads = ContextReads::from_job(&self.spec);
+            let reads = ContextReads::from_job(&self.without_logins());
             self.secrets.keys().any(|name| reads.may_pass_on("secrets", name))
         }
     }
@@ -122,11 +122,12 @@ impl MarkRules {
         if texts.iter().all(|text| text.is_empty()) {
             return None;
         }
-        self.credential_among(&texts, || ContextReads::from_job(&self.without_steps_and_logins()))
+        let without_steps = || JobSpec { steps: Vec::new(), outputs: Vec::new(), ..self.without_logins() };
+        self.credential_among(&texts, || ContextReads::from_job(&without_steps()))
     }
 
-    fn without_steps_and_logins(&self) -> JobSpec {
-        let mut spec = JobSpec { steps: Vec::new(), outputs: Vec::new(), ..JobSpec::clone(&self.spec) };
+    fn without_logins(&self) -> JobSpec {
+        let mut spec = JobSpec::clone(&self.spec);
         let of_services = spec.services.iter_mut().map(|service| &mut service.container);
         for container in of_services.chain([&mut spec.container]) {
             container.credentials = Default::default();

@@ -43,6 +43,7 @@ pub struct WalkedJob {
     pub key: String,
     pub spec: Arc<JobSpec>,
     pub mark: Option<FirstMark>,
+    pub may_mark: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,7 +173,6 @@ impl Cluster {
             verified: Some(Arc::new(VerifiedFacts { level, is_protected, ..VerifiedFacts::none() })).into(),
             finding: Default::default(),
             summary: None.into(),
-            awaited_server: None.into(),
         });
     }
 
@@ -235,7 +235,7 @@ impl Cluster {
         let record = self.state.jobs.get(&job).unwrap();
         let key = record.key.to_string();
         self.apply(Command::Report(AttemptReport { attempt, fence: record.fence, node: NODE, what }));
-        WalkedJob { key, spec: rules.spec, mark }
+        WalkedJob { key, may_mark: rules.may_mark(), spec: rules.spec, mark }
     }
 
     /// Stands in for the node, which gets the secrets from its vault and the tokens from the forge.

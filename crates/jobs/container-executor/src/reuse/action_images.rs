@@ -37,7 +37,9 @@ impl Shortcut for ActionImages {
 
 /// Decides whose layers the build for a step may reuse.
 pub(crate) async fn layers_for(step: &StepContext) -> BuildLayers {
-    let kept_for = driver::stamp_for_keeping::<ActionImages>(&step.shortcuts);
+    // Nothing would ever remove the stages that each fresh build of a local run left for others.
+    let is_local = step.node.options.is_for_local_run;
+    let kept_for = driver::stamp_for_keeping::<ActionImages>(&step.shortcuts).filter(|_| !is_local);
     let mut images = ActionImages(BuildLayers::Fresh(kept_for.map(|stamp| stamp.as_str().to_owned())));
 
     // This shortcut has neither a line for the log nor an error.

@@ -182,7 +182,7 @@ impl Layers {
 
     /// Returns the size limit of a new archive, which is 0 if the job saves none. `denial` says why it takes no layers.
     pub(super) fn max_bytes(&self, stamp: &Stamp, denial: Option<Denial>) -> u64 {
-        let saves_only_for_others = matches!(denial, Some(Denial::ProtectedRef | Denial::MayActOutside));
+        let saves_only_for_others = denial == Some(Denial::ProtectedRef);
         let is_needless = saves_only_for_others && self.has_current_set(stamp);
         if is_needless || self.access.check_save().is_err() { 0 } else { self.size_limit() }
     }

@@ -11,6 +11,7 @@ use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use containers::{ContainerId, ContainerRole};
 use domain::{AttemptId, RepoId, TrustLevel};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use shortcuts::{Basis, Stamp, Terms};
 
@@ -71,9 +72,21 @@ impl Shortcut for PulledImages {
     async fn find(&mut self, _: &Stamp) -> Result<Self::Found, Miss<Self::Error>> {
         let mut images = BTreeMap::new();
         let Some(preparing) = self.executor.engine.preparing() else { return Ok(images) };
+        let Some((engine, role)) = &self.engine else { return Ok(images) };
 
-        for image in self.executor.engine_images.of(&self.job) {
-            match preparing.pull_for_job_engine(&image).await {
+        let tags = self.executor.engine_images.of(&self.job);
+        // The init gives every rootless engine the classic store.
+        let is_rootless = *role == ContainerRole::RootlessEngine;
+        if tags.is_empty()
+            || !is_rootless && !preparing.has_classic_store(engine).await.map_err(Miss::Unfit)?
+        {
+            return Ok(images);
+        }
+
+        let pulls = Vec::from_iter(tags.iter().map(|tag| preparing.pull_for_job_engine(tag)));
+        let pulled = join_all(pulls).await;
+        for (image, pulled) in tags.into_iter().zip(pulled) {
+            match pulled {
                 Ok(id) => images.extend(id.map(|id| (image, id))),
                 Err(error) => {
                     tracing::debug!(image, %error, "cannot pull an image for a job's engine");

@@ -7,7 +7,7 @@ use attempt::disk::directories::CONTROL_MOUNT;
 use attempt::published::provider::ActionNeeds;
 use containers::SidecarEngine;
 use containers::sidecar::Volume;
-use domain::{RepoId, TrustLevel};
+use domain::{RepoId, Resource};
 use job_context::contexts::TOOL_CACHE;
 use shortcuts::{Basis, Stamp, Terms};
 
@@ -49,7 +49,7 @@ impl Shortcut for Tools<'_> {
         name: "tools",
         basis: Basis::Content,
         can_be_turned_off: false,
-        lowest_trust: TrustLevel::Branch,
+        lowest_trust: Resource::ToolCopies.lowest_level(),
         gauge: None,
     };
     type Found = Volume;

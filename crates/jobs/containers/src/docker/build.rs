@@ -11,7 +11,7 @@ use bollard::Docker;
 use bollard::models::BuildInfo;
 use bollard::query_parameters as query;
 use bytes::Bytes;
-use domain::Resources;
+use domain::{NodeId, Resources};
 use futures::StreamExt;
 use network_guard::BridgeUse;
 use sha2::{Digest, Sha256};
@@ -31,6 +31,8 @@ use crate::{BuildLayers, Freshness, ImageBuild};
 /// The repository name of all built images, which differ by tag. No registry can have this host name, so a
 /// job cannot replace a built image by pulling one.
 const REPOSITORY: &str = "troupe.invalid/action";
+/// Starts the scope and the tag of an image that only one attempt asks for.
+const ATTEMPT_TAG: &str = "attempt-";
 /// The engine has one cache of layers for all builds. It reuses a step only on the same parent, so this label at the start
 /// of each stage keeps the scopes apart.
 const SCOPE_LABEL: &str = "troupe.layers";
@@ -70,14 +72,22 @@ impl Sharing {
                 Self { name: scope.clone(), scope: scope.clone(), ignores_cache: bases.run_programs }
             }
             BuildLayers::Fresh(scope) => {
-                let name = build.attempt.to_string();
+                let name = format!("{ATTEMPT_TAG}{}", build.attempt);
                 Self { scope: scope.clone().unwrap_or_else(|| name.clone()), name, ignores_cache: true }
             }
         }
     }
 
-    fn first_lines(&self) -> String {
-        if self.scope.is_empty() { String::new() } else { format!("LABEL {SCOPE_LABEL}={}\n", self.scope) }
+    /// The stages that serve only their attempt get the node's label, so that they are removed with the node.
+    fn first_lines(&self, node: NodeId) -> String {
+        let scope = &self.scope;
+        if scope.is_empty() {
+            String::new()
+        } else if scope.starts_with(ATTEMPT_TAG) {
+            format!("LABEL {SCOPE_LABEL}={scope} {NODE}={node}\n")
+        } else {
+            format!("LABEL {SCOPE_LABEL}={scope}\n")
+        }
     }
 }
 
@@ -96,6 +106,12 @@ async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerf
     Ok((parcel, read))
 }
 
+/// Returns whether only the attempt that has built an image knows this tag.
+pub(super) fn is_attempt_tag(name: &str) -> bool {
+    name.split_once(':')
+        .is_some_and(|(repository, tag)| repository == REPOSITORY && tag.starts_with(ATTEMPT_TAG))
+}
+
 fn refused(why: String) -> Error {
     Error::Refused { action: "build an image", why }
 }
@@ -106,8 +122,12 @@ impl Engine {
         let (parcel, read) = prepare(directory, dockerfile).await?;
         let bases = self.bases(&read, freshness, lines).await?;
         let sharing = Sharing::decide(&build, &read, &bases);
-        let name = self.image_name(dockerfile, &parcel, &bases, &sharing.name);
-        let name_in_scope = self.image_name(dockerfile, &parcel, &bases, &sharing.scope);
+        let image_name = |scope: &str| {
+            let start = if scope.starts_with(ATTEMPT_TAG) { ATTEMPT_TAG } else { "" };
+            format!("{REPOSITORY}:{start}{}", self.image_hash(dockerfile, &parcel, &bases, scope))
+        };
+        let name = image_name(&sharing.name);
+        let name_in_scope = image_name(&sharing.scope);
 
         let image_lock = self.images.image_lock(&name);
         let _guard = image_lock.lock().await;
@@ -117,7 +137,7 @@ impl Engine {
         }
 
         let number = self.builds.begin();
-        let text = read.render(&bases.ids, &sharing.first_lines());
+        let text = read.render(&bases.ids, &sharing.first_lines(self.node));
         let bases = bases.ids.into_values().collect();
         let bridge = bridge_for(self.node, self.guard.as_ref(), attempt, BridgeUse::Build(number.number));
         let loan = self.guard.as_ref().and_then(|guard| guard.lend(attempt, bridge));
@@ -156,14 +176,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Derives the image's name from its build context and its bases. The hash includes the node id, so that nodes
+    /// Derives the image's tag from its build context and its bases. The hash includes the node id, so that nodes
     /// sharing an engine do not remove each other's images.
-    fn image_name(&self, dockerfile: &str, parcel: &BuildContext, bases: &Bases, scope: &str) -> String {
+    fn image_hash(&self, dockerfile: &str, parcel: &BuildContext, bases: &Bases, scope: &str) -> String {
         let bases: BTreeMap<_, _> = bases.ids.iter().collect();
         let all = Sha256::new().chain_update(format!("{}\0{scope}\0{bases:?}\0{dockerfile}\0", self.node));
         let all =
             all.chain_update(parcel.digest).chain_update(parcel.dockerfile.as_deref().unwrap_or_default());
-        format!("{REPOSITORY}:{}", &hex::encode(all.finalize())[..40])
+        hex::encode(&all.finalize()[..20])
     }
 
     /// Pulls the Dockerfile's base images, with the rights of a job without credentials.
@@ -230,6 +250,15 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// The ids of the images without a name that have this node's label.
+    pub(super) async fn stage_ids(&self) -> Result<Vec<String>, Error> {
+        let mut filters = self.node_label_filter();
+        filters.insert("dangling".to_owned(), vec!["true".to_owned()]);
+        let options = query::ListImagesOptions { filters: Some(filters), ..Default::default() };
+        let all = self.docker.list_images(Some(options)).await;
+        Ok(all.map_err(|e| request_error("list images", &e))?.into_iter().map(|image| image.id).collect())
     }
 
     /// The names of all images that this node has built.

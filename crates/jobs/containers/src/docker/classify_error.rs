@@ -55,12 +55,13 @@ const DEVICE_ERRORS: [&str; 5] = [
 const SHUTDOWN_ERRORS: [&str; 3] = ["context canceled", "unexpected EOF", "transport is closing"];
 
 /// Temporary errors of a registry: a rate limit, a timeout, an internal error.
-const TEMPORARY_ERRORS: [&str; 11] = [
+const TEMPORARY_ERRORS: [&str; 12] = [
     "toomanyrequests",
     "too many requests",
     "429 Too Many Requests",
     "unexpected HTTP status: 5",
     "unexpected status code 5",
+    "invalid status code from registry 5",
     "500 Internal Server Error",
     "502 Bad Gateway",
     "503 Service Unavailable",
@@ -74,25 +75,37 @@ pub(super) fn is_temporary(error_text: &str) -> bool {
     contains_any(&TEMPORARY_ERRORS, error_text)
 }
 
-/// Errors of a registry that cannot be reached.
-const CONNECTION_ERRORS: [&str; 8] = [
-    "dial tcp",
-    "connection refused",
-    "no such host",
-    "pull stalled",
-    "Client.Timeout",
-    "context deadline exceeded",
-    ": EOF",
-    "Bad Gateway",
+/// How the engines report that a registry refuses a client or lacks an image, in lower case.
+const REFUSALS: [&str; 19] = [
+    "unauthorized",
+    "not authorized",
+    "denied",
+    "authentication required",
+    "authorization failed",
+    "no basic auth credentials",
+    "invalid username/password",
+    "403 forbidden",
+    "403 (forbidden)",
+    "not found",
+    "manifest unknown",
+    "name unknown",
+    "was deleted",
+    "no matching manifest",
+    "no image found in",
+    // The body of a status from 400 to 409 may have any form.
+    "error parsing http 40",
+    "statuscode: 40",
+    "unexpected http status: 40",
+    "invalid status code from registry 40",
 ];
 
-/// Answers of a registry that works. They may quote an image's name, which can look like any other error.
-const REFUSALS: [&str; 3] = ["manifest unknown", "unauthorized", "access denied"];
+/// Errors on the way to a registry, in lower case. A firewall, a proxy or the image's name can add the words of a refusal.
+const CONNECTION_ERRORS: [&str; 3] = ["dial tcp", "proxyconnect", "proxy authentication required"];
 
-/// Whether this pull error means that the registry is unavailable, not that it refused.
+/// Whether this pull error is anything but a registry's refusal. Outages have too many texts to list.
 pub(super) fn is_outage(error_text: &str) -> bool {
-    (is_temporary(error_text) || contains_any(&CONNECTION_ERRORS, error_text))
-        && !contains_any(&REFUSALS, error_text)
+    let text = error_text.to_lowercase();
+    contains_any(&CONNECTION_ERRORS, &text) || !contains_any(&REFUSALS, &text)
 }
 
 /// The HTTP status of the engine's answer. None when there was no answer.
@@ -252,6 +265,31 @@ mod tests {
     }
 
     #[test]
+    fn only_a_refusal_of_the_registry_is_no_outage() {
+        for error_text in [
+            "request canceled (Client.Timeout exceeded while awaiting headers)",
+            "pinging container registry r: invalid status code from registry 503 (Service Unavailable)",
+            "unexpected status from HEAD request to https://r/v2/x/manifests/1: 503 Service Temporarily Unavailable",
+            "Get \"https://r/v2/\": Proxy Authentication Required",
+            "Get \"https://r/v2/\": Forbidden",
+            "Get \"https://r/v2/\": dial tcp 192.0.2.1:443: connect: permission denied",
+        ] {
+            assert!(is_outage(error_text), "{error_text}");
+        }
+        for error_text in [
+            "manifest for timeout:1 not found: manifest unknown",
+            "failed to resolve reference \"r/x:1\": r/x:1: not found",
+            "unexpected status from HEAD request to https://r/v2/x/manifests/1: 403 Forbidden",
+            "error from registry: authentication required",
+            "Head \"https://r/v2/x/manifests/1\": no basic auth credentials",
+            "reading manifest 1 in r/x: requested access to the resource is denied",
+            "reading manifest 1 in r/x: StatusCode: 404, \"\"",
+        ] {
+            assert!(!is_outage(error_text), "{error_text}");
+        }
+    }
+
+    #[test]
     fn pull_errors_are_blamed_on_registry_or_engine() {
         let of = |error| pull_error("x:1", &error);
         let stream = |error: &str| Bollard::DockerStreamError { error: error.to_owned() };
@@ -267,8 +305,6 @@ mod tests {
             assert!(is_temporary(error_text), "{error_text}");
         }
         assert!(!is_temporary("manifest for x:1 not found") && !is_temporary("connect: connection refused"));
-        assert!(is_outage("request canceled (Client.Timeout exceeded while awaiting headers)"));
-        assert!(!is_outage("manifest for timeout:1 not found: manifest unknown"));
         assert!(matches!(of(stream("context canceled")), Error::Unreachable(_)));
         let cut = Bollard::IOError { err: std::io::ErrorKind::UnexpectedEof.into() };
         assert!(matches!(of(cut), Error::Unreachable(_)));

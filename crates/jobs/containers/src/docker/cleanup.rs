@@ -133,7 +133,9 @@ impl Removal<'_> {
 
     async fn remove_images(&mut self) -> Result<(), RemovalError> {
         let engine = self.engine;
-        for name in self.in_time("list images", engine.built_image_names()).await?? {
+        let mut names = self.in_time("list images", engine.stage_ids()).await??;
+        names.extend(self.in_time("list images", engine.built_image_names()).await??);
+        for name in names {
             let work = async {
                 let options = None::<query::RemoveImageOptions>;
                 let removed = engine.docker.remove_image(&name, options, None).await;

@@ -1,14 +1,16 @@
 //! Remembers which image each tag stood for when its registry last answered.
 //!
 //! The file has one line for each tag: `TAG NAME ID ASKED_AT`. Answers to a job's credentials stay in memory.
+//! A line stays as long as its image, because some engines do not record that they have pulled it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::registries::split;
 use super::{ledger, line_file};
 
 /// A later answer with the same image is saved once in this many microseconds, so that few jobs wait for the disk.
@@ -72,15 +74,29 @@ impl Confirmations {
         }
     }
 
-    pub(super) async fn forget(self: &Arc<Self>, question: &Question) {
-        let was_known = self.entries.lock().remove(question).is_some();
-        if was_known {
+    /// Returns whether a registry has ever given this image for this tag.
+    pub(super) fn has_given(&self, image: &str, id: &str) -> bool {
+        self.entries.lock().values().any(|answer| answer.id == id && split(&answer.name) == split(image))
+    }
+
+    /// Makes the last answer too old for any job.
+    pub(super) async fn withdraw(self: &Arc<Self>, question: &Question) {
+        let asked_at =
+            self.entries.lock().get_mut(question).map(|answer| std::mem::take(&mut answer.asked_at));
+        if asked_at.is_some_and(|asked_at| asked_at > 0) {
             self.save().await;
         }
     }
 
+    /// Drops the expired answers, unless their images are among the `present` ids.
+    pub(super) fn forget_removed(&self, present: &BTreeSet<String>) {
+        self.entries.lock().retain(|_, answer| answer.age() < self.lifetime || present.contains(&answer.id));
+    }
+
     async fn save(self: &Arc<Self>) {
-        self.entries.lock().retain(|_, answer| answer.age() < self.lifetime);
+        self.entries
+            .lock()
+            .retain(|question, answer| question.login.is_none() || answer.age() < self.lifetime);
 
         let all = Arc::clone(self);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || all.write()).await {

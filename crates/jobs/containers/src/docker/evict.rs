@@ -13,6 +13,7 @@ use container_options::Volume;
 use domain::{RepoId, VolumeSet};
 
 use super::super::Error;
+use super::build::is_attempt_tag;
 use super::classify_error::{is_in_use, request_error, status};
 use super::engine::Engine;
 use super::images::{image_names, real_names};
@@ -22,6 +23,15 @@ use super::responses::parse_leniently;
 use super::{body, ledger};
 use crate::eviction::{self, DiskSpace, Eviction, EvictionPass, Item, Kind, Usage};
 use crate::prepared::SNAPSHOT_IMAGE_PREFIX;
+
+/// The ids of the items that do not simply wait their turn.
+#[derive(Default)]
+struct Exceptions {
+    /// Kept volumes, and images that have a name this node did not give them.
+    exempt: BTreeSet<String>,
+    /// Built images that no later job asks for by name.
+    spent: BTreeSet<String>,
+}
 
 impl Engine {
     pub(super) async fn evict(&self, pass: EvictionPass<'_>) -> Result<Usage, Error> {
@@ -37,7 +47,7 @@ impl Engine {
             self.save_ledger(tasks).await;
             return Ok(Usage { bytes: 0, budget: self.budget.limit(disk) });
         }
-        let exempt = self.update_ledger(keeps_volumes).await?;
+        let Exceptions { exempt, spent } = self.update_ledger(keeps_volumes).await?;
         evictor.has_searched = true;
         self.touch_used_items(needed).await?;
         // Measuring volumes can take minutes. Skip it when disk space is low, because eviction is needed
@@ -50,7 +60,7 @@ impl Engine {
         let mut items = self.ledger.items();
         items.retain(|item| !exempt.contains(&item.id));
         let mut bytes = items.iter().map(|item| item.bytes).fold(0, u64::saturating_add);
-        for item in eviction::candidates(items, idle_since) {
+        for item in eviction::candidates(items, idle_since, &spent) {
             let used = eviction::shared_usage(bytes, mirror_bytes, self.budget.limit(disk));
             let Some(reason) = self.budget.pressure(used, disk) else { break };
             let removal = self.remove_item(&item).await;
@@ -82,20 +92,29 @@ impl Engine {
         Ok(tokio::task::spawn_blocking(measure).await.unwrap_or_default())
     }
 
-    /// Syncs the ledger with the engine. Returns the ids of the kept volumes, and of images that have a name this node
-    /// did not give them.
+    /// Syncs the ledger with the engine.
     async fn update_ledger(
         &self,
         keeps_volumes: &(dyn Fn(RepoId, VolumeSet) -> bool + Sync),
-    ) -> Result<BTreeSet<String>, Error> {
+    ) -> Result<Exceptions, Error> {
         let before = self.ledger.items();
         let mut present = BTreeSet::new();
-        let mut exempt = BTreeSet::new();
+        let mut exceptions = Exceptions::default();
         let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
         let images = images.map_err(|e| request_error("list images", &e))?;
         let sizes = BTreeMap::from_iter(images.iter().map(|image| (image.id.clone(), image.size)));
         for image in images {
-            let names = real_names([image.repo_tags, image.repo_digests].concat());
+            let tags = real_names(image.repo_tags);
+            let is_spent = match tags.as_slice() {
+                // A stage of a build, or an image whose tag has moved to a later build.
+                [] => !self.ledger.bases(&image.id).is_empty(),
+                tags => tags.iter().map(String::as_str).all(is_attempt_tag),
+            };
+            if is_spent {
+                exceptions.spent.insert(image.id.clone());
+            }
+
+            let names = [tags, real_names(image.repo_digests)].concat();
             let built: Vec<_> =
                 names.iter().filter(|name| name.starts_with(BUILT_IMAGE_PREFIX)).cloned().collect();
             if !built.is_empty() && image.labels.get(NODE) == Some(&self.node.to_string()) {
@@ -108,7 +127,7 @@ impl Engine {
             let bytes = image.size - of_base.unwrap_or(&0);
             self.ledger.set_size(Kind::Image, &image.id, u64::try_from(bytes).unwrap_or(0));
             if names.iter().any(|name| !self.ledger.has_name(&image.id, name)) {
-                exempt.insert(image.id.clone());
+                exceptions.exempt.insert(image.id.clone());
             }
             present.insert(image.id);
         }
@@ -124,7 +143,7 @@ impl Engine {
                 Volume::set_of(name).is_some_and(|set| keeps_volumes(repo, set))
             };
             if volume.labels.get(REPO).and_then(|repo| repo.parse().ok()).is_some_and(is_kept) {
-                exempt.insert(volume.name.clone());
+                exceptions.exempt.insert(volume.name.clone());
             }
             present.insert(volume.name);
         }
@@ -136,7 +155,8 @@ impl Engine {
                 self.ledger.touch(item.kind, &item.id);
             }
         }
-        Ok(exempt)
+        self.images.confirmations.forget_removed(&present);
+        Ok(exceptions)
     }
 
     /// Marks the `needed` images as used, along with the images and volumes of every container on the engine,

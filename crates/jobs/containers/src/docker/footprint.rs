@@ -16,7 +16,7 @@ use crate::first_process::visible_process;
 use crate::{ContainerId, Error, Footprint};
 
 /// How the engine names the containerd image store.
-const SNAPSHOTTER: &str = "io.containerd.snapshotter.v1";
+pub(super) const SNAPSHOTTER: &str = "io.containerd.snapshotter.v1";
 const DEFAULT_STORE: &str = "/var/lib/containerd";
 
 impl Engine {

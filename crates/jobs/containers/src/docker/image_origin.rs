@@ -30,7 +30,7 @@ pub(super) fn read(
         return ImageOrigin::Local;
     }
 
-    // Docker 29 records where it has pulled an image.
+    // Docker 29.2 records where it has pulled an image.
     if let Some(identity) = &found.identity {
         let mut pulled_from = identity.pull.iter().flatten().filter_map(|pull| pull.repository.as_ref());
         return if pulled_from.any(|name| is_its(&name)) {

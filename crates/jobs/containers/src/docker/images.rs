@@ -1,7 +1,7 @@
 //! Finds local images, and pulls images with a timeout for stalled pulls.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::super::Error;
 use super::classify_error;
-use super::confirmations::Confirmations;
+use super::confirmations::{Confirmations, Question};
 use super::options::DockerOptions;
 use super::responses::parse_leniently;
 
@@ -69,13 +69,15 @@ pub(super) struct Images {
     /// A client whose timeout exceeds `stall`, because the engine answers a pull only once it has progress to
     /// report.
     pub(super) long_timeout_client: Docker,
-    stall: Duration,
+    pub(super) stall: Duration,
     /// Pauses before retrying a pull that failed for a temporary reason.
     pauses: [Duration; 3],
     pub(super) pull_after: Duration,
     pub(super) registries: Registries,
     pub(super) relay: Arc<RegistryRelay>,
     pub(super) confirmations: Arc<Confirmations>,
+    /// The questions that have recently waited long for a registry in vain, and when they gave up.
+    pub(super) unanswered: Mutex<BTreeMap<Question, (Instant, PullFailure)>>,
     pub(super) private: PrivateImages,
     pub(super) ledger: Arc<Ledger>,
     /// Images named in the node's configuration; every job may use them.
@@ -134,6 +136,7 @@ impl Images {
             registries,
             relay,
             confirmations: Arc::new(confirmations),
+            unanswered: Mutex::default(),
             private,
             ledger,
             own,

@@ -13,6 +13,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::classify_error::{request_error, start_error};
 use super::engine::Engine;
+use super::footprint::SNAPSHOTTER;
 use super::labels::{ATTEMPT, FENCE, WARM, claimant, claimed_name};
 use super::networks::network_name;
 use super::responses::parse_leniently;
@@ -105,6 +106,11 @@ impl Engine {
         let pulled = listed.lines().filter_map(|line| line.strip_prefix("pulled from "));
         // An image that was pulled by its digest has no name to be saved under.
         Ok(pulled.filter(|name| !name.contains('@')).map(str::to_owned).collect())
+    }
+
+    async fn has_classic_store(&self, engine: &ContainerId) -> Result<bool, Error> {
+        let (code, status) = self.exec(engine, &["docker", "info", "--format", "{{.DriverStatus}}"]).await?;
+        Ok(code == Some(0) && !status.contains(SNAPSHOTTER))
     }
 
     async fn load_images(
@@ -200,6 +206,10 @@ impl PreparingEngine for DockerEngine {
 
     fn pull_for_job_engine<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
         async move { self.engine()?.images.pull_for_job_engine(image).await }.boxed()
+    }
+
+    fn has_classic_store<'a>(&'a self, engine: &'a ContainerId) -> BoxFuture<'a, Result<bool, Error>> {
+        async move { self.engine()?.has_classic_store(engine).await }.boxed()
     }
 
     fn load_images<'a>(

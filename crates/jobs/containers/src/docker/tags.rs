@@ -16,6 +16,10 @@ use crate::{Error, Freshness, ReadyImage};
 
 /// For how long after a registry's answer [`Freshness::Recent`] accepts its image during an outage.
 pub(super) const OUTAGE_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// A request that fails faster is cheap enough for every job to repeat.
+const LONG_WAIT: Duration = Duration::from_secs(5);
+/// For how long after a long wait in vain the jobs that can do without an answer do not ask again.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(120);
 
 /// What the engine has under the name that a job asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,9 +84,15 @@ impl Images {
         let recent =
             earlier.filter(|earlier| freshness != Freshness::Confirmed && earlier.age() < OUTAGE_LIMIT);
         let takes_any = freshness == Freshness::Any && matches!(copy, LocalCopy::Own | LocalCopy::Foreign(_));
-        let failure = match last_failure.as_ref().filter(|(at, _)| is_anonymous && *at >= since) {
-            Some((_, failure)) => failure.clone(),
-            None => match self.confirm(&question, credentials, &copy, recent.is_some() || takes_any).await {
+        let has_fallback = recent.is_some() || takes_any;
+        let shared_failure = last_failure.as_ref().filter(|(at, _)| is_anonymous && *at >= since);
+        let known_failure = match shared_failure {
+            Some((_, failure)) => Some(failure.clone()),
+            None => self.recent_outage(&question).filter(|_| has_fallback),
+        };
+        let failure = match known_failure {
+            Some(failure) => failure,
+            None => match self.ask(&question, credentials, &copy, has_fallback).await {
                 Ok(name) => return Ok(ReadyImage::new(name)),
                 Err(PullError::Engine(error)) => return Err(error),
                 Err(PullError::Registry(failure)) if is_anonymous => {
@@ -94,7 +104,7 @@ impl Images {
 
         let PullFailure { why, is_outage } = failure;
         if !is_outage {
-            self.confirmations.forget(&question).await;
+            self.confirmations.withdraw(&question).await;
         }
         match recent.filter(|_| is_outage) {
             Some(recent) => {
@@ -135,8 +145,13 @@ impl Images {
             Ok(LocalCopy::Fixed)
         } else if image_names(&found).iter().any(is_own_name) {
             Ok(LocalCopy::Own)
+        } else if let Some(digests) = self.pulled_digests(image, &found).await? {
+            Ok(LocalCopy::Foreign(digests))
+        } else if self.confirmations.has_given(image, id) {
+            // The ledger lacks a pulled image that the engine already had under another name.
+            Ok(LocalCopy::Own)
         } else {
-            Ok(self.pulled_digests(image, &found).await?.map_or(LocalCopy::Fixed, LocalCopy::Foreign))
+            Ok(LocalCopy::Fixed)
         }
     }
 
@@ -170,6 +185,35 @@ impl Images {
 
         self.ledger.touch(Kind::Image, &answer.id);
         Ok(Some(answer))
+    }
+
+    fn recent_outage(&self, question: &Question) -> Option<PullFailure> {
+        let mut unanswered = self.unanswered.lock();
+        unanswered.retain(|_, (at, _)| at.elapsed() < OUTAGE_PAUSE);
+        unanswered.get(question).map(|(_, failure)| failure.clone())
+    }
+
+    /// Like [`Self::confirm`], and remembers a long wait in vain.
+    async fn ask(
+        &self,
+        question: &Question,
+        credentials: Option<DockerCredentials>,
+        copy: &LocalCopy,
+        has_fallback: bool,
+    ) -> Result<String, PullError> {
+        let began = Instant::now();
+        let answer = Box::pin(self.confirm(question, credentials, copy, has_fallback)).await;
+
+        let was_long = began.elapsed() >= LONG_WAIT.min(self.stall);
+        match &answer {
+            Err(PullError::Registry(failure)) if failure.is_outage && was_long => {
+                self.unanswered.lock().insert(question.clone(), (Instant::now(), failure.clone()));
+            }
+            _ => {
+                self.unanswered.lock().remove(question);
+            }
+        }
+        answer
     }
 
     /// Asks the registry, and pulls what is missing. Returns the name under which the engine then has the image.
