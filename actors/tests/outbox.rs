@@ -182,7 +182,6 @@ impl World {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         });
         assert_eq!(self.copy.apply(expand), Reply::Done);
     }

@@ -75,7 +75,7 @@ async fn logs_of(team: &Team, delivery: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tags_and_deployments_wait_for_the_server_and_hold_up_nothing_else() {
+async fn tags_and_deployments_wait_for_the_server_and_other_branches_do_not() {
     let actions = PrivateGit::named("tools/scan", "", "", "").unwrap();
     let outer = "runs: {using: composite, steps: [uses: tools/scan@main]}";
     actions.commit("outer/action.yml", outer).unwrap();
@@ -90,36 +90,34 @@ async fn tags_and_deployments_wait_for_the_server_and_hold_up_nothing_else() {
     let team = Team::start(&ci, |config| config.actions.source = source.clone()).await;
     team.push(MAIN).await.says(0, "the withdrawn scanner");
 
-    // The outer action is pinned, but the one within it is not.
-    let nested = workflow("environment: production,", &format!("tools/scan/outer@{withdrawn}"));
+    // Both the tests and the deployment run, because the deployment needs no server.
     let pinned = workflow("environment: staging,", &format!("tools/scan@{withdrawn}"));
+    team.git.commit(".github/workflows/pinned.yml", &pinned).unwrap();
+    actions.set_down(true);
+    assert_eq!(team.send("push", &team.push_of(MAIN, "ann")).await.len(), 2);
+
+    // The outer action is pinned, but the one within it is not.
+    let nested = workflow("environment: production,", &format!("tools/scan/outer@{withdrawn}"))
+        .replace("on: push", "on: { push: { branches: [main] } }");
     team.git.commit(".github/workflows/nested.yml", &nested).unwrap();
-    let commit = team.git.commit(".github/workflows/pinned.yml", &pinned).unwrap();
+    team.commit_at("refs/heads/topic", "a branch that does not start it");
+    assert_eq!(team.send("push", &team.push_of("refs/heads/topic", "ann")).await.len(), 2);
+
     team.in_git(&["tag", "v2.0.0"]);
     actions.commit("action.yml", &scanner("mended")).unwrap();
-    actions.set_down(true);
-
     let mut waiting = Vec::new();
-    for (git_ref, early_runs) in [(MAIN, 2), ("refs/tags/v2.0.0", 1)] {
+    for (git_ref, unpinned_runs) in [(MAIN, 2), ("refs/tags/v2.0.0", 1)] {
         let (path, delivery) = waiting_push(&team, git_ref).await;
         assert_has(delivery["reason"].as_str().unwrap(), &["waiting for", server]);
-        assert_eq!(delivery["runs"].as_array().unwrap().len(), early_runs, "{delivery}");
-        waiting.push((path, early_runs));
+        waiting.push((path, unpinned_runs));
     }
-    assert_has(&team.set("delivery list").await, &["waiting for", server]);
 
     actions.set_down(false);
-    for (path, early_runs) in waiting {
+    for (path, unpinned_runs) in waiting {
         let delivery = team.node.get_until(&path, "is expanded", |seen| seen["state"] == "expanded").await;
-        assert_eq!(delivery["commit"], commit);
         let logs = logs_of(&team, &delivery).await;
-        assert_eq!(logs.len(), 3, "each workflow runs once: {delivery}");
-        for (index, log) in logs.iter().enumerate() {
-            assert_has(
-                log,
-                &[if index < early_runs { "the withdrawn scanner" } else { "the mended scanner" }],
-            );
-        }
+        let count = |words: &str| logs.iter().filter(|log| log.contains(words)).count();
+        assert_eq!([count("the mended scanner"), count("the withdrawn scanner")], [unpinned_runs, 1]);
     }
     team.node.stop().await;
 }

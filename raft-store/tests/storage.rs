@@ -369,7 +369,6 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         }),
         Command::from(state_machine::Place {
             placements: vec![state_machine::Placement { job, number: 1, node }],

@@ -3,14 +3,14 @@
 //!
 //! The deliveries for one repository and ref form a *line*. They are expanded one at a time, in the order of
 //! their acceptance. A delivery that waits for a retry does not block later ones, but is tried once more
-//! before them.
+//! before them. While a tag waits for the server of an action, all tags of its repository form one line.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Reply, Timestamp};
+use domain::{Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Reply, RepoId, Timestamp};
 use expansion::delivery::retry_delay;
 use faults::Point;
 use ractor::ActorProcessingErr;
@@ -27,6 +27,7 @@ const MAX_ACTIONS: usize = 1024;
 /// How long an expansion in progress may block its line. The wait is limited because the repository may be
 /// large or its server may not answer.
 const MAX_BLOCKING: Duration = Duration::from_secs(30);
+const TAGS: &str = "refs/tags/";
 
 pub enum Action {
     /// Ask a node to expand a delivery that is assigned to it.
@@ -166,6 +167,7 @@ pub fn plan_actions(
 /// Groups the pending deliveries into lines. The oldest delivery is first in each line, and the oldest line
 /// is first.
 fn lines(state: &ClusterState) -> Vec<Vec<PendingDelivery<'_>>> {
+    let with_waiting_tags = repos_with_waiting_tags(state);
     let mut by_ref = BTreeMap::<_, Vec<_>>::new();
     for (id, ()) in state.pending_deliveries.iter() {
         let Some(delivery) = state.deliveries.get(id) else { continue };
@@ -173,6 +175,9 @@ fn lines(state: &ClusterState) -> Vec<Vec<PendingDelivery<'_>>> {
 
         // A dispatch may name a branch without `refs/heads/`.
         let git_ref = event.git_ref.strip_prefix("refs/heads/").unwrap_or(&event.git_ref);
+        // Otherwise the tag whose retry is due first would be released first.
+        let joins_tags = git_ref.starts_with(TAGS) && with_waiting_tags.contains(&delivery.repo);
+        let git_ref = if joins_tags { TAGS } else { git_ref };
         // Deliveries created by the leader concern the default branch, but must not block pushes to it. So
         // they have a line for each workflow.
         let is_from_leader =
@@ -192,6 +197,18 @@ fn lines(state: &ClusterState) -> Vec<Vec<PendingDelivery<'_>>> {
     lines
 }
 
+fn repos_with_waiting_tags(state: &ClusterState) -> BTreeSet<RepoId> {
+    let may_wait = |delivery: &Delivery| match delivery.state {
+        // During a retry, its reason is not known.
+        DeliveryState::Expanding { .. } => delivery.tries > 1,
+        _ => delivery.action_wait().is_some(),
+    };
+
+    let pending = state.pending_deliveries.iter().filter_map(|(id, ())| state.deliveries.get(id));
+    let tags = pending.filter(|delivery| delivery.event.git_ref.starts_with(TAGS));
+    tags.filter(|delivery| may_wait(delivery)).map(|delivery| delivery.repo).collect()
+}
+
 /// Picks the delivery of a line that is to be expanded next.
 fn next_delivery<'a>(line: &[PendingDelivery<'a>], now: Timestamp) -> Option<PendingDelivery<'a>> {
     let is_due = |pending: &PendingDelivery<'_>| pending.due_at().is_some_and(|due_at| due_at <= now);
@@ -206,11 +223,22 @@ fn next_delivery<'a>(line: &[PendingDelivery<'a>], now: Timestamp) -> Option<Pen
     let candidate_due_at = candidate.due_at()?;
     let is_owed_try =
         |older: &PendingDelivery<'_>| older.last_tried_at().is_some_and(|at| at < candidate_due_at);
-    let older = line[..index].iter().copied().find(is_owed_try);
+
+    // If the server of an action hangs, each of these tries blocks the line. A new push does not wait for them all.
+    let has_waited = now.millis_since(candidate_due_at) > MAX_BLOCKING.as_millis() as u64;
+    let is_hurried = first_new.is_some() && candidate.delivery.moves_ref() && has_waited;
+    let mut owed = line[..index].iter().copied().filter(is_owed_try);
+    let older = owed.find(|older| !(is_hurried && older.may_be_passed_over()));
     Some(older.unwrap_or(candidate))
 }
 
 impl PendingDelivery<'_> {
+    /// A move of a branch or pull request is dropped once a newer one is built. Any other event would start after it.
+    fn may_be_passed_over(self) -> bool {
+        let delivery = self.delivery;
+        delivery.action_wait().is_some() && delivery.moves_ref() && !delivery.event.git_ref.starts_with(TAGS)
+    }
+
     /// Returns when the delivery may be assigned. None while a node expands it.
     fn due_at(self) -> Option<Timestamp> {
         match self.delivery.state {

@@ -358,7 +358,6 @@ impl Cluster {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         }));
     }
 

@@ -15,7 +15,11 @@ const NODE: NodeId = NodeId(1);
 const NOW: u64 = u64::MAX / 2;
 
 fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
-    let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::new(EventKind::Push) });
+    let event = Arc::new(Event {
+        git_ref: git_ref.to_owned(),
+        commit: accepted.to_string(),
+        ..Event::new(EventKind::Push)
+    });
     let accepted_at = Timestamp(1);
     let only_path = Arc::from("");
     Delivery {
@@ -27,7 +31,6 @@ fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
         state,
         accepted: accepted.into(),
         may_repeat: false.into(),
-        action_wait: None.into(),
         by: None.into(),
     }
 }
@@ -110,4 +113,37 @@ fn waiting_delivery_is_retried_once_before_a_later_one() {
     let mut new = delivery(waits(NOW - 5000), "refs/heads/main", 6);
     new.tries = 0;
     assert_eq!(given(&state(failing.chain([(6, new)])), &HashSet::new()), [6]);
+}
+
+/// Its last try ended a minute ago.
+fn waiting_for_action(git_ref: &str, accepted: u64) -> Delivery {
+    let not_before = Timestamp(NOW - 60_000 + retry_delay(9).as_millis() as u64);
+    let reason = domain::action_wait_reason("git.example:8443", "ci.yml: timed out").into();
+    delivery(DeliveryState::Pending { not_before, reason }, git_ref, accepted)
+}
+
+fn new_delivery(git_ref: &str, accepted: u64, age_millis: u64) -> Delivery {
+    Delivery { tries: 0, ..delivery(waits(NOW - age_millis), git_ref, accepted) }
+}
+
+#[test]
+fn new_push_waits_only_briefly_for_pushes_that_wait_for_an_action() {
+    for (age_millis, next) in [(1000, 1), (31_000, 2)] {
+        let older = waiting_for_action("refs/heads/main", 5);
+        let both = state([(1, older), (2, new_delivery("refs/heads/main", 6, age_millis))]);
+        assert_eq!(given(&both, &HashSet::new()), [next]);
+    }
+}
+
+#[test]
+fn tag_that_waits_for_an_action_is_tried_before_a_later_tag() {
+    for age_millis in [1000, 31_000] {
+        let older = waiting_for_action("refs/tags/v1", 5);
+        let both = state([(1, older), (2, new_delivery("refs/tags/v2", 6, age_millis))]);
+        assert_eq!(given(&both, &HashSet::new()), [1]);
+    }
+
+    let unhindered =
+        state([(1, new_delivery("refs/tags/v1", 5, 0)), (2, new_delivery("refs/tags/v2", 6, 0))]);
+    assert_eq!(given(&unhindered, &HashSet::new()), [1, 2]);
 }

@@ -194,7 +194,6 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
-        awaited_server: None.into(),
     });
     commit(store, expand).await.map(drop)
 }

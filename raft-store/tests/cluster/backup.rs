@@ -234,7 +234,6 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         }),
         accept(WAITS, "gitea:2"),
         Command::from(state_machine::AssignExpansion { delivery: WAITS, node }),

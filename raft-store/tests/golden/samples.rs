@@ -254,7 +254,6 @@ fn first_commands() -> Result<Vec<Command>> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         }),
         Command::from(state_machine::DeferDelivery {
             delivery: DeliveryId(1),

@@ -250,7 +250,6 @@ impl Past {
             numbers_from: None,
             merge: None.into(),
             verified: verified.into(),
-            awaited_server: None.into(),
         })?;
         Ok(ids)
     }

@@ -66,7 +66,6 @@ impl Year {
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         });
         self.ledger.entries.last_commit = self.head;
         self.ledger

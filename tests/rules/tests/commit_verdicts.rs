@@ -481,28 +481,27 @@ fn replaced_failure_of_a_follower_stays_replaced_when_its_cause_is_deleted() {
 }
 
 #[test]
-fn workflow_that_waits_for_an_action_keeps_its_commit_pending_and_names_the_server() {
+fn delivery_that_waits_for_an_action_names_the_server_in_a_few_statuses() {
     let mut cluster = with_statuses();
-    let delivery = cluster.accept(1, push("b", "c"));
-    let assigned = cluster.assign(delivery);
-    let partly = |runs| {
-        let Command::ExpandDelivery(usual) = expanded(assigned, runs, None, None) else { unreachable!() };
-        state_machine::ExpandDelivery { awaited_server: Some(Arc::from("git.example")).into(), ..usual }
-    };
+    let id = cluster.accept(1, push("b", "c"));
+    send(&mut cluster);
 
-    cluster.done(partly(ci(1)));
+    let mut sent_after = Vec::new();
+    for tries in 1..=9 {
+        let (delivery, fence) = cluster.assign(id);
+        let reason = domain::action_wait_reason("git.example:8443", "ci.yml: timed out");
+        let not_before = cluster.state.now;
+        cluster.done(state_machine::DeferDelivery { delivery, fence, reason, not_before });
+        if send(&mut cluster) == ["c"] {
+            sent_after.push(tries);
+        }
+    }
+    assert_eq!(sent_after, [1, 2, 4, 8]);
+
     let verdict = cluster.state.verdict(REPO, "c");
     assert_eq!(verdict.gaps, [VerdictGap::Expanding]);
     assert_eq!(
         verdict.describe_gap(VerdictGap::Expanding),
-        "waiting for git.example, the server of an action"
+        "waiting for git.example:8443, the server of an action"
     );
-    assert!(cluster.state.runs_with_pending_work().contains(&RunId(1)));
-    let again = cluster.reply(Command::from(partly(ci(2))));
-    assert!(matches!(again, domain::Reply::Refused(domain::Refusal::AlreadyDone { .. })), "{again:?}");
-
-    cluster.done(CancelDelivery { delivery, sender: "ann".to_owned() });
-    let ended = cluster.state.deliveries.get(&delivery).expect("it has a run");
-    assert!(matches!(&ended.state, domain::DeliveryState::Expanded { runs, .. } if **runs == [RunId(1)]));
-    assert_eq!(cluster.state.verdict(REPO, "c").gaps, [VerdictGap::Cancelled]);
 }

@@ -162,7 +162,6 @@ impl World {
             summary: event.kind.checks_commit().then(|| Arc::new(summarize(event, &workflows))).into(),
             merge: event.merge.clone(),
             verified: checked.verified,
-            awaited_server: None.into(),
         });
         self.judge_replaced_runs(&before, event, &workflows);
         for (workflow, new) in workflows.into_iter().zip(runs) {

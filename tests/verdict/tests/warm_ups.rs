@@ -59,7 +59,6 @@ impl World {
             verified: Some(Arc::new(verified)).into(),
             finding: MoveFinding::Filtered.into(),
             summary: None.into(),
-            awaited_server: None.into(),
         });
         run
     }

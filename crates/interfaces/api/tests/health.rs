@@ -418,7 +418,6 @@ fn failed_delivery_is_named_at_once_and_stuck_after_five_minutes() {
         state: domain::DeliveryState::Pending { not_before: facts.now, reason: "no git server".into() },
         accepted: 1.into(),
         may_repeat: false.into(),
-        action_wait: None.into(),
         by: None.into(),
     };
     let state = Arc::make_mut(&mut facts.state);

@@ -73,9 +73,6 @@ impl ClusterState {
         runs.extend(
             self.pending_deliveries.iter().filter_map(|(id, ())| self.deliveries.get(id)?.event.cause),
         );
-        // A delivery leaves with its runs, and this one has more to start.
-        let pending = self.pending_deliveries.iter().filter_map(|(id, ())| self.deliveries.get(id));
-        runs.extend(pending.flat_map(|delivery| delivery.early_runs()).map(|(_, run)| *run));
         runs
     }
 

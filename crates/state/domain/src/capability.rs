@@ -183,7 +183,7 @@ capabilities! {
         RecordedDeployments,
         /// A run records that its cancel was forced.
         ForcedCancels,
-        /// A delivery starts its other workflows while some wait for the server of an action.
+        /// A commit's status is sent again when its delivery waits for the server of an action.
         ActionWaits,
         /// Jobs with GitHub's hosted labels get empty named volumes.
         EmptyVolumes,

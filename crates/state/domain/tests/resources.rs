@@ -24,7 +24,8 @@ fn more_slots_never_lower_a_share_below_six_gib() {
 fn hosted_labels_are_known_by_their_form() {
     let is_hosted = |labels: &str| labels.split(' ').collect::<Labels>().asks_for_hosted_runner();
     let hosted = "ubuntu-latest Ubuntu-Latest ubuntu-slim ubuntu-20.04 ubuntu-24.04-arm ubuntu-latest-4-cores \
-                  ubuntu-24.04-16core windows-11-arm windows-2025-vs2026 macos-15-intel macos-latest-xlarge";
+                  ubuntu-24.04-16core windows-11-arm windows-2025-vs2026 macos-15-intel macos-latest-xlarge \
+                  windows-11-vs2026-arm macos-13-xl xcode-27 xcode-27-xlarge";
     for label in hosted.split(' ') {
         assert!(is_hosted(label), "{label}");
     }

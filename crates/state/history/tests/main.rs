@@ -95,7 +95,6 @@ fn state_with_runs() -> ClusterState {
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         };
         apply(expand.into());
     }

@@ -1,11 +1,12 @@
 //! Examples of reservations in situations that random histories seldom reach.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{BootId, NewJob, NodeId, Policy, Requirements};
+use domain::{BootId, NewJob, NodeId, Outcome, Policy, Requirements, Resources};
 use planner::{Heartbeat, LeaseTable, Planner};
-use state_machine::{EndReservation, PutPolicy, Reserve};
+use state_machine::{Displacement, EndReservation, PutPolicy, Reserve};
 
 use crate::scheduling::draw::plain_node;
 use crate::support::{Cluster, NODE, job, run, submit};
@@ -90,6 +91,32 @@ fn job_with_a_reservation_preempts_once_and_tries_its_own_node_first() {
         cluster.done(reserve(node, true));
         assert!(cluster.plan().is_empty());
     }
+}
+
+#[test]
+fn job_gets_the_room_of_a_victim_and_of_hidden_work_that_cannot_be_preempted() {
+    let with_cpus = |cpus: u32| NewJob {
+        resources: Resources { cpu_millis: cpus * 1000, memory_mib: 512 },
+        ..NewJob::named("job")
+    };
+    let requirements = Requirements { preemptible: true, ..Requirements::default() }.stored();
+    let hidden = job(2, 0);
+
+    let mut cluster = Cluster::new();
+    cluster.register(plain_node(1, 2, 2));
+    cluster.done(budget(9));
+    cluster.reply(submit(run(1, vec![NewJob { requirements, ..with_cpus(1) }])));
+    cluster.reply(submit(run(2, vec![with_cpus(1)])));
+    cluster.state.jobs.update(&hidden, |job| *Arc::make_mut(&mut job.kind).is_hidden = true);
+    cluster.start(job(1, 0));
+    cluster.start(hidden);
+
+    cluster.reply(submit(run(URGENT, vec![NewJob { priority: 100, ..with_cpus(2) }])));
+    assert_eq!(cluster.plan().reservations, [reserve(1, true)]);
+
+    cluster.done(reserve(1, true));
+    cluster.finish(job(1, 0), Outcome::Cancelled);
+    assert_eq!(cluster.plan().displacements, [Displacement { hidden, by: job(URGENT, 0) }]);
 }
 
 #[test]

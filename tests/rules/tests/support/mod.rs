@@ -309,7 +309,6 @@ pub fn expanded(
         numbers_from,
         merge: None.into(),
         verified: None.into(),
-        awaited_server: None.into(),
     })
 }
 

@@ -4,47 +4,26 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{
-    Capability, Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun,
-    Timestamp,
+    Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun, RepoId, Timestamp,
 };
 use state_machine::Command;
 
 use super::failure::{self, ExpansionError, FailureAction};
 use super::runs::{CreatedRuns, ExpansionInputs, Workflows, next_run_number};
 
-/// A command to propose.
-pub(super) struct Expansion {
-    pub(super) command: Command,
-    /// Why some workflows are still missing afterwards.
-    pub(super) remainder: Option<ExpansionError>,
-}
-
 pub(super) async fn expansion_command(
     delivery: DeliveryId,
     fence: Fence,
     read: &Result<ExpansionInputs, ExpansionError>,
     state: &Arc<ClusterState>,
-    record: &Delivery,
-) -> Result<Expansion, ExpansionError> {
+    repo: RepoId,
+) -> Result<Command, ExpansionError> {
     let ExpansionInputs { event, workflows, triggers, is_late } =
         read.as_ref().map_err(ExpansionError::clone)?;
-    // An earlier request with the same fence may have started runs since `record` was read.
-    let record = state.deliveries.get(&delivery).unwrap_or(record);
-    let repo = record.repo;
-    let CreatedRuns { mut runs, reason, uses_run_numbers, summary, waiting } =
-        workflows.create_runs(state, record).await?;
-
-    let awaited_server = waiting.server();
-    if let Some(error) = waiting.error() {
-        let known_server = record.action_wait.as_ref().map(|wait| &wait.server);
-        let has_news = !runs.is_empty() || known_server != awaited_server.as_ref();
-        if !has_news || event.warm_up.is_some() || !state.release.has(Capability::ActionWaits) {
-            return Err(error);
-        }
-    }
-
+    let CreatedRuns { mut runs, reason, uses_run_numbers, summary } =
+        workflows.create_runs(state, repo).await?;
     state.estimate_runs(repo, event, &mut runs);
-    let command = Command::from(state_machine::ExpandDelivery {
+    Ok(Command::from(state_machine::ExpandDelivery {
         delivery,
         fence,
         commit: event.commit.clone(),
@@ -58,9 +37,7 @@ pub(super) async fn expansion_command(
         merge: event.merge.clone(),
         verified: event.verified.clone(),
         summary: event.kind.checks_commit().then(|| Arc::new(summary)).into(),
-        awaited_server: awaited_server.into(),
-    });
-    Ok(Expansion { command, remainder: waiting.error() })
+    }))
 }
 
 fn move_finding(workflows: &Workflows, is_late: bool) -> MoveFinding {
@@ -106,7 +83,6 @@ pub(super) fn failure_command(
             .checks_commit()
             .then(|| Arc::new(ExpansionSummary::new(coverage)))
             .into(),
-        awaited_server: None.into(),
     }))
 }
 
@@ -148,7 +124,6 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
             merge: None.into(),
             verified,
             summary: summary.into(),
-            awaited_server: None.into(),
         })
     })
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Delivery, DeliveryId, DeliveryState, Fence, Refusal, Reply, Timestamp};
+use domain::{Delivery, DeliveryId, DeliveryState, Fence, LogIndex, Refusal, Reply, Timestamp};
 use raft_store::replica::{ProposeError, SharedReplica};
 use state_machine::Command;
 use tracing::{Instrument, error_span};
 
-use super::commands::{Expansion, expansion_command, failure_command, single_run_fallback};
+use super::commands::{expansion_command, failure_command, single_run_fallback};
 use super::failure::{self, ExpansionError, failed_run};
 use super::reader;
 use super::retry::retry_delay;
@@ -19,7 +19,7 @@ use super::sources::WorkflowSources;
 const MAX_TRIES: usize = 5;
 
 pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: DeliveryId, fence: Fence) {
-    let mut state = replica.state();
+    let state = replica.state();
     let Some(delivery) = state.deliveries.get(&id).cloned() else { return };
     if !matches!(delivery.state, DeliveryState::Expanding { fence: present, .. } if present == fence) {
         return;
@@ -29,21 +29,28 @@ pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: Deli
     // Use an error-level span, so that the ids appear in the log at every log level.
     let span = error_span!(parent: None, "delivery", %id, repo = name.as_deref());
     let expansion = async {
-        let mut read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
-        // A slow fetch stops blocking the ref's later deliveries, so one of them may be built by now.
-        if read.is_ok() && is_overtaken(&replica.state(), &delivery) && !is_overtaken(&state, &delivery) {
-            // The first result holds a reservation that the second one may need.
-            drop(read);
-            state = replica.state();
-            read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
+        loop {
+            let state = replica.state();
+            let read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
+            match propose_runs(replica, state, id, fence, &delivery, &read, name.as_deref()).await {
+                TryEnd::Done => return,
+                TryEnd::Overtaken => {}
+            }
         }
-        propose_runs(replica, state, id, fence, &delivery, &read, name.as_deref()).await;
     };
     expansion.instrument(span).await;
 }
 
-fn is_overtaken(state: &ClusterState, delivery: &Delivery) -> bool {
-    state.possibly_newer_steps(delivery).into_iter().flatten().any(|step| step.accepted > *delivery.accepted)
+enum TryEnd {
+    Done,
+    /// A later move of the ref was built since the delivery was read, so it must be read again.
+    Overtaken,
+}
+
+/// Returns when the last of the later moves that are built already was accepted.
+fn overtaken_at(state: &ClusterState, delivery: &Delivery) -> Option<LogIndex> {
+    let steps = state.possibly_newer_steps(delivery)?;
+    steps.iter().map(|step| step.accepted).filter(|accepted| *accepted > *delivery.accepted).max()
 }
 
 /// Creates and proposes the runs. Retries if another delivery has taken their run numbers in the meantime.
@@ -55,29 +62,32 @@ async fn propose_runs(
     delivery: &Delivery,
     read: &Result<ExpansionInputs, ExpansionError>,
     name: Option<&str>,
-) {
-    // Set once the workflows that need not wait have started.
-    let mut wait = None;
+) -> TryEnd {
+    let known_overtaking = overtaken_at(&state, delivery);
     for _ in 0..MAX_TRIES {
-        let expansion = match wait.take() {
-            Some(error) => Err(error),
-            None => Box::pin(expansion_command(id, fence, read, &state, delivery)).await,
-        };
-        let Expansion { command, remainder } = match expansion.or_else(|error| {
+        let command = match expansion_command(id, fence, read, &state, delivery.repo).await.or_else(|error| {
             let now = replica.state().without_jumps(delivery.accepted_at, now(replica));
             failure_command(error, id, fence, delivery, now)
-                .map(|command| Expansion { command, remainder: None })
         }) {
-            Ok(expansion) => expansion,
-            Err(reason) => return defer(replica, delivery, id, fence, reason).await,
+            Ok(command) => command,
+            Err(reason) => {
+                defer(replica, delivery, id, fence, reason).await;
+                return TryEnd::Done;
+            }
         };
+
+        // A slow server, of the repository or of an action, stops blocking the ref's later deliveries.
+        if read.is_ok() && overtaken_at(&replica.state(), delivery) > known_overtaking {
+            return TryEnd::Overtaken;
+        }
+
         let run_ids: Vec<_> = match &command {
             Command::ExpandDelivery(expanded) => expanded.runs.iter().map(|run| run.id.to_string()).collect(),
             _ => Vec::new(),
         };
         let build_fallback = single_run_fallback(&command);
         match replica.propose(command).await {
-            // `AlreadyDone` means that another run has the same numeric id, or that a workflow has started meanwhile.
+            // `AlreadyDone` means that another run has the same numeric id.
             Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
                 if let Err(error) = replica.current().await {
                     tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
@@ -92,10 +102,6 @@ async fn propose_runs(
                 let runs = run_ids.len();
                 let run_ids = run_ids.join(",");
                 tracing::info!(delivery = %id, repo = name, runs, run_ids, "expanded a delivery");
-                if remainder.is_some() {
-                    wait = remainder;
-                    continue;
-                }
             }
             // The command is too large, so retrying cannot help. Propose a single failed run instead.
             Err(error @ ProposeError::TooLarge { .. }) => {
@@ -110,10 +116,11 @@ async fn propose_runs(
             // No retry is needed here, because the leader will request the expansion again.
             Err(error) => tracing::debug!(delivery = %id, %error, "cannot report an expansion yet"),
         }
-        return;
+        return TryEnd::Done;
     }
     let reason = "other deliveries of the repository took the numbers of its runs".to_owned();
     defer(replica, delivery, id, fence, reason).await;
+    TryEnd::Done
 }
 
 /// Returns the node's time, but never earlier than the cluster's time, which the result is compared with.

@@ -192,7 +192,6 @@ mod tests {
             state,
             accepted: 0.into(),
             may_repeat: false.into(),
-            action_wait: None.into(),
             by: None.into(),
         }
     }

@@ -1,5 +1,5 @@
 //! Expands an accepted delivery into runs: reads the workflow files at its commit, expands them and proposes
-//! all runs in one entry. Only a workflow that waits for the server of an action comes later (see `outages`).
+//! all runs in one entry.
 //!
 //! If an external service such as a git server fails, the delivery is retried later. If it can never be
 //! expanded, it is closed (see `failure`). The `workflow` crate turns an error in a workflow file into a

@@ -4,14 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{
-    Coverage, Delivery, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, StoredMode, Triggers,
-};
+use domain::{Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, StoredMode, Triggers};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
 use super::failure::{ExpansionError, failed_run};
-use super::outages::WaitingWorkflows;
 use super::summary::summarize;
 use super::unstarted::UnstartedWorkflow;
 use crate::isolation::Isolation;
@@ -46,8 +43,6 @@ pub(super) struct CreatedRuns {
     /// take their numbers first.
     pub(super) uses_run_numbers: bool,
     pub(super) summary: ExpansionSummary,
-    /// `runs` lacks these, and those that an earlier try has started.
-    pub(super) waiting: WaitingWorkflows,
 }
 
 /// Workflow files, and the data for their expansion.
@@ -69,9 +64,8 @@ impl Workflows {
     pub(super) async fn create_runs(
         &self,
         state: &Arc<ClusterState>,
-        delivery: &Delivery,
+        repo: RepoId,
     ) -> Result<CreatedRuns, ExpansionError> {
-        let repo = delivery.repo;
         let files = match self {
             Self::Files(files) => files,
             Self::Unusable(run) => {
@@ -80,30 +74,21 @@ impl Workflows {
                     reason: String::new(),
                     uses_run_numbers: false,
                     summary: ExpansionSummary::new(Coverage::GivenUp),
-                    waiting: WaitingWorkflows::default(),
                 });
             }
             Self::Skipped(why) => {
-                // The runs that have started must not pass for all of the commit's checks.
-                let coverage =
-                    if delivery.early_runs().is_empty() { Coverage::NotBuilt } else { Coverage::Cancelled };
                 return Ok(CreatedRuns {
                     runs: Vec::new(),
                     reason: why.clone(),
                     uses_run_numbers: false,
-                    summary: ExpansionSummary::new(coverage),
-                    waiting: WaitingWorkflows::default(),
+                    summary: ExpansionSummary::new(Coverage::NotBuilt),
                 });
             }
         };
-        let task = files.numbered_task(state, repo);
-        let Expanded { runs, listeners, filtered, invalid } =
-            files.isolation.run(task.clone(), Arc::clone(&files.commit_files) as _).await?;
-
-        // A trial is how somebody mends a workflow that is off.
-        let is_disabled = |path: &str| !task.event.is_trial() && state.is_workflow_disabled(repo, path);
-        let is_due = |path: &str| !is_disabled(path) && !delivery.has_started(path);
-        let waiting = WaitingWorkflows::find(files, &task, &runs, is_due).await?;
+        let Expanded { runs, listeners, filtered, invalid } = files
+            .isolation
+            .run(files.numbered_task(state, repo), Arc::clone(&files.commit_files) as _)
+            .await?;
         if let Some(error) = files.commit_files.transient_error() {
             return Err(error);
         }
@@ -120,7 +105,11 @@ impl Workflows {
                 None => runs.push(failed_run(path, why)),
             }
         }
-        let disabled = Vec::from_iter(runs.extract_if(.., |run| is_disabled(&run.path)).map(|run| run.path));
+        // A trial is how somebody mends a workflow that is off.
+        let is_disabled =
+            |run: &mut NewRun| !files.task.event.is_trial() && state.is_workflow_disabled(repo, &run.path);
+        let disabled = Vec::from_iter(runs.extract_if(.., is_disabled).map(|run| run.path));
+        Box::pin(super::outages::check(files, &runs)).await?;
         if let Some(repo) = state.repos.get(&repo) {
             let check = |run| apply_policies(state, &repo.name, files.task.event.kind, run);
             runs = runs.into_iter().map(check).collect();
@@ -151,8 +140,7 @@ impl Workflows {
         let uses_run_numbers =
             spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
         let summary = summarize(state, repo, &files.task.event, &listeners, &invalid, &runs);
-        runs.retain(|run| !waiting.contains(&run.path) && !delivery.has_started(&run.path));
-        Ok(CreatedRuns { runs, reason, uses_run_numbers, summary, waiting })
+        Ok(CreatedRuns { runs, reason, uses_run_numbers, summary })
     }
 }
 

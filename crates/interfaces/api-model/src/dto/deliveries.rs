@@ -70,12 +70,9 @@ pub struct DeliveryCancelled {
 impl DeliveryView {
     #[must_use]
     pub fn from_state(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
-        let early_runs = delivery.early_runs().iter().map(|(_, run)| run.to_string()).collect();
         let (reason, runs) = match &delivery.state {
-            DeliveryState::Pending { reason, .. } => (reason.to_string(), early_runs),
-            DeliveryState::Expanding { .. } => {
-                (delivery.action_wait.as_ref().map(ToString::to_string).unwrap_or_default(), early_runs)
-            }
+            DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
+            DeliveryState::Expanding { .. } => Default::default(),
             DeliveryState::Expanded { runs, reason } => {
                 (reason.to_string(), runs.iter().map(ToString::to_string).collect())
             }

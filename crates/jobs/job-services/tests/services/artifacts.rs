@@ -159,7 +159,6 @@ fn push_two_jobs(cluster: &Cluster) {
         numbers_from,
         merge: None.into(),
         verified: None.into(),
-        awaited_server: None.into(),
     }));
 }
 

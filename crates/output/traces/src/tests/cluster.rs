@@ -104,7 +104,6 @@ impl Cluster {
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),
-            awaited_server: None.into(),
         });
     }
 

@@ -67,38 +67,28 @@ pub struct Delivery {
     pub by: SinceFormat<2, Option<TokenId>>,
     /// Whether the old cluster may have built it before a restore or a recovery.
     pub may_repeat: SinceFormat<5, bool>,
-    /// None once the delivery is expanded.
-    pub action_wait: SinceFormat<7, Option<Arc<ActionWait>>>,
-}
-
-/// Some workflows of a delivery wait for the server of an action.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ActionWait {
-    pub server: Arc<str>,
-    /// The paths and runs of the other workflows.
-    pub started: Vec<(String, RunId)>,
-}
-
-impl std::fmt::Display for ActionWait {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "waiting for {}, the server of an action", self.server)
-    }
 }
 
 /// The `only_path` of a delivery that reads the triggers of the default branch and starts no run. No workflow
 /// has this path.
 pub const ONLY_TRIGGERS: &str = "(triggers)";
 
-impl Delivery {
-    /// Returns the paths and runs of the workflows that have started while others wait.
-    #[must_use]
-    pub fn early_runs(&self) -> &[(String, RunId)] {
-        self.action_wait.as_ref().map_or(&[], |wait| &wait.started)
-    }
+/// Ends the first part of the reason of a delivery that waits for the server of an action.
+const ACTION_WAIT_END: &str = ", the server of an action";
 
+/// Returns a reason for a retry that [`Delivery::action_wait`] recognises.
+#[must_use]
+pub fn action_wait_reason(server: &str, details: &str) -> String {
+    format!("waiting for {server}{ACTION_WAIT_END}: {details}")
+}
+
+impl Delivery {
+    /// Says for which action's server the next try waits. Leaves out the details, which do not belong on the forge.
     #[must_use]
-    pub fn has_started(&self, workflow: &str) -> bool {
-        self.early_runs().iter().any(|(path, _)| path == workflow)
+    pub fn action_wait(&self) -> Option<&str> {
+        let DeliveryState::Pending { reason, .. } = &self.state else { return None };
+        let (summary, _) = reason.split_once(": ")?;
+        summary.ends_with(ACTION_WAIT_END).then_some(summary)
     }
 
     /// Returns false for a delivery that only reads the triggers, unless it stands for the push of a job.

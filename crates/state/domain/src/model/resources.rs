@@ -131,7 +131,7 @@ impl Labels {
 
 /// Goes by the form of GitHub's labels, so that past and future versions count too.
 fn is_hosted_label(label: &str) -> bool {
-    const VARIANTS: [&str; 7] = ["arm", "arm64", "intel", "large", "xlarge", "core", "cores"];
+    const VARIANTS: [&str; 8] = ["arm", "arm64", "intel", "large", "xl", "xlarge", "core", "cores"];
     let is_number = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
     let is_variant = |part: &str| {
         let word = part.trim_start_matches(|c: char| c.is_ascii_digit());
@@ -140,7 +140,7 @@ fn is_hosted_label(label: &str) -> bool {
 
     let label = label.to_ascii_lowercase();
     let mut parts = label.split('-');
-    matches!(parts.next(), Some("ubuntu" | "windows" | "macos"))
+    matches!(parts.next(), Some("ubuntu" | "windows" | "macos" | "xcode"))
         && parts.next().is_some_and(|version| matches!(version, "latest" | "slim") || is_number(version))
         && parts.all(is_variant)
 }

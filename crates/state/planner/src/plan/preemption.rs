@@ -47,7 +47,8 @@ pub(super) fn find_victims(
         let Some(at) = nodes.position(job.node).filter(|at| job.priority < priority && is_usable(*at)) else {
             continue;
         };
-        let (free, _) = found.entry(at).or_insert_with(|| (nodes.free(at).clone(), Vec::new()));
+        let (free, _) =
+            found.entry(at).or_insert_with(|| (room_without_victims(state, nodes, at), Vec::new()));
         free.change(Sign::Plus, &Amount::required_by(job));
         if free.covers(wanted) {
             return Some((at, Vec::new()));
@@ -58,7 +59,8 @@ pub(super) fn find_victims(
             continue;
         };
         let amount = Amount::required_by(state.jobs.get(&id)?);
-        let (free, jobs) = found.entry(at).or_insert_with(|| (nodes.free(at).clone(), Vec::new()));
+        let (free, jobs) =
+            found.entry(at).or_insert_with(|| (room_without_victims(state, nodes, at), Vec::new()));
         free.change(Sign::Plus, &amount);
         jobs.push((id, amount));
         if free.covers(wanted) {
@@ -69,6 +71,22 @@ pub(super) fn find_victims(
         }
     }
     None
+}
+
+/// Includes the room of the hidden jobs that [`find_victims`] does not count as victims. They are displaced once the
+/// victims have stopped.
+fn room_without_victims(state: &ClusterState, nodes: &NodeIndex, at: usize) -> Amount {
+    let mut free = nodes.free(at).clone();
+    for (&(.., id), node) in state.tally.hidden.iter() {
+        if *node == nodes.id(at)
+            && !is_preemptible(state, id)
+            && !state.preempted.contains(&id)
+            && let Some(job) = state.jobs.get(&id)
+        {
+            free.change(Sign::Plus, &Amount::required_by(job));
+        }
+    }
+    free
 }
 
 /// Returns only the jobs that must be preempted, and spares the most valuable jobs first. `free` is what the

@@ -314,12 +314,6 @@ impl ApplyContext<'_> {
             // The commit's combined status would otherwise wait for this delivery forever.
             if let Some(delivery) = self.state.deliveries.get(&id).cloned() {
                 self.add_to_verdict(&delivery, &delivery.event, ExpansionSummary::new(Coverage::Cancelled));
-                if delivery.early_runs().iter().any(|(_, run)| self.state.runs.contains(run)) {
-                    // It is removed with the last of its runs.
-                    let reason = shared_str("its repository was disabled or removed");
-                    self.end_delivery(id, &delivery, Arc::new([]), reason);
-                    continue;
-                }
             }
             self.state.remove_records_of(Owner::Delivery(id));
         }
@@ -341,7 +335,6 @@ impl ApplyContext<'_> {
             if self.has(Capability::DeliveryOrder) { self.fence.0.into() } else { SinceFormat::default() };
         let delivery = Delivery {
             may_repeat: may_repeat.into(),
-            action_wait: None.into(),
             repo,
             event: Arc::new(event),
             only_path: shared_str(only_path),

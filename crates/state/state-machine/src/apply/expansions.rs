@@ -60,7 +60,7 @@ impl ApplyCommand for AssignExpansion {
     }
 }
 
-/// Reports the result of a delivery's expansion. Its runs are created atomically, and each only once.
+/// Reports the result of a delivery's expansion. All its runs are created atomically, and only once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpandDelivery {
     pub delivery: DeliveryId,
@@ -88,9 +88,6 @@ pub struct ExpandDelivery {
     pub finding: SinceFormat<5, domain::MoveFinding>,
     /// What the commit's verdict needs beyond the runs. None for an event that does not check a commit.
     pub summary: SinceFormat<5, Option<Arc<ExpansionSummary>>>,
-    /// The server of an action for which other workflows still wait. The delivery then stays with its node, and only a
-    /// later command gives it a `finding` and a `summary`.
-    pub awaited_server: SinceFormat<7, Option<Arc<str>>>,
 }
 
 impl ApplyCommand for ExpandDelivery {
@@ -113,7 +110,7 @@ impl ApplyCommand for ExpandDelivery {
                 || id.numeric().is_some_and(|number| context.state.find_by_numeric_id(number).is_some());
             context.state.runs.contains(&id) || context.has(Capability::GitHubRunIds) && has_twin()
         };
-        if let Some(run) = runs.iter().find(|run| is_taken(run.id) || delivery.has_started(&run.path)) {
+        if let Some(run) = runs.iter().find(|run| is_taken(run.id)) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
         }
         if let Some(wanted) = delivery.event.warm_up.as_deref() {
@@ -131,8 +128,13 @@ impl ApplyCommand for ExpandDelivery {
         }
         let facts = context.with_shadow(&delivery, verified.as_ref());
         let event = Arc::new(Event { merge: merge.clone(), verified: facts.into(), ..event });
-        if self.awaited_server.is_none() {
-            self.record_result(context, &delivery, &event);
+        let mut summary = self.summary.as_deref().cloned();
+        if let Some(summary) = &mut summary {
+            context.state.carry_results(&delivery, &event, runs, &mut summary.skipped);
+        }
+        context.record_finding(id, &delivery, *self.finding, commit, !runs.is_empty());
+        if let Some(summary) = summary {
+            context.add_to_verdict(&delivery, &event, summary);
         }
         for run in runs {
             let number = context.take_number(Some(delivery.repo));
@@ -159,27 +161,8 @@ impl ApplyCommand for ExpandDelivery {
         if verified.is_some() {
             context.record_contact(delivery.repo, ContactKind::Fetch, None);
         }
-        match &*self.awaited_server {
-            Some(server) => context.wait_for_action(id, &delivery, server, runs),
-            None => context.end_delivery(id, &delivery, ids, truncate_reason(reason)),
-        }
+        context.end_delivery(id, &delivery, ids, truncate_reason(reason));
         Ok(Reply::Done)
-    }
-}
-
-impl ExpandDelivery {
-    /// Tells the ref's history and the commit's verdict how the delivery has ended.
-    fn record_result(&self, context: &mut ApplyContext<'_>, delivery: &Delivery, event: &Arc<Event>) {
-        let mut summary = self.summary.as_deref().cloned();
-        if let Some(summary) = &mut summary {
-            context.state.carry_results(delivery, event, &self.runs, &mut summary.skipped);
-        }
-
-        let has_runs = !self.runs.is_empty() || !delivery.early_runs().is_empty();
-        context.record_finding(self.delivery, delivery, *self.finding, &self.commit, has_runs);
-        if let Some(summary) = summary {
-            context.add_to_verdict(delivery, event, summary);
-        }
     }
 }
 
@@ -206,21 +189,19 @@ impl ApplyCommand for DeferDelivery {
         context.record_contact(repo, ContactKind::Fetch, Some(reason));
         let state = DeliveryState::Pending { not_before, reason: truncate_reason(reason) };
         context.state.deliveries.update(&id, |d| d.state = state);
+
+        // Not after every try, because GitHub takes only 1,000 statuses of one name for a commit.
+        let is_news = |one: &Delivery| one.action_wait().is_some() && one.tries.is_power_of_two();
+        if context.has(Capability::ActionWaits) && context.state.deliveries.get(&id).is_some_and(is_news) {
+            context.queue_status_of_delivery(id);
+        }
+
         context.effects.push(Effect::WakeExpansion);
         Ok(Reply::Done)
     }
 }
 
 impl ApplyContext<'_> {
-    fn wait_for_action(&mut self, id: DeliveryId, delivery: &Delivery, server: &str, runs: &[NewRun]) {
-        let mut started = delivery.early_runs().to_vec();
-        started.extend(runs.iter().map(|run| (run.path.clone(), run.id)));
-
-        let wait = domain::ActionWait { server: truncate_reason(server), started };
-        self.state.deliveries.update(&id, |d| *d.action_wait = Some(Arc::new(wait)));
-        self.queue_status_of_delivery(id);
-    }
-
     /// Marks a delivery as expanded. If `runs` is empty, `reason` says why.
     pub(super) fn end_delivery(
         &mut self,
@@ -229,14 +210,8 @@ impl ApplyContext<'_> {
         runs: Arc<[RunId]>,
         reason: Arc<str>,
     ) {
-        let early = delivery.early_runs().iter().map(|(_, run)| *run);
-        let runs: Arc<[RunId]> =
-            early.filter(|run| self.state.runs.contains(run)).chain(runs.iter().copied()).collect();
         let has_runs = !runs.is_empty();
-        self.state.deliveries.update(&id, |d| {
-            d.state = DeliveryState::Expanded { runs, reason };
-            *d.action_wait = None;
-        });
+        self.state.deliveries.update(&id, |d| d.state = DeliveryState::Expanded { runs, reason });
         self.state.pending_deliveries.remove(&id);
         self.queue_status_of_delivery(id);
         if delivery.event.warm_up.is_some() {
