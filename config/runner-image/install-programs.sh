@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs gh, yq, Gradle and sccache. github.com refuses queries of the distributions' gh. Their yq is another program,
-# their Gradle is version 4, and not all of their sccache builds have WebDAV.
+# Installs gh, yq and Gradle. github.com refuses queries of the distributions' gh. Their yq is another program, and
+# their Gradle is version 4.
 # shellcheck source-path=SCRIPTDIR
 source report.sh
 source apt.sh
@@ -36,20 +36,11 @@ install_gradle() {
         ln -s "gradle-$version" /usr/share/gradle && ln -s /usr/share/gradle/bin/gradle /usr/bin/gradle
 }
 
-# Only the init of jobs looks for it there. Arguments: URL
-install_sccache() {
-    local version=v0.11.0 url
-    url=$1/mozilla/sccache/releases/download/$version/sccache-$version-$(uname -m)-unknown-linux-musl.tar.gz
-    download "$url.sha256" checksum && download_checked "$url" sccache.tar.gz "$(<"$DOWNLOADS/checksum")" &&
-        unpack sccache.tar.gz /opt/sccache
-}
-
 step 'installing gh and yq'
 if ! install_download 'the newest gh' "$GITHUB_URL" install_gh && [[ $TOOLS == all ]]; then install_optional gh; fi
 install_download yq "$GITHUB_URL" install_yq || true
 
-step_for_all_tools 'installing Gradle and sccache'
+step_for_all_tools 'installing Gradle'
 install_download Gradle "$GRADLE_URL" install_gradle || true
-install_download sccache "$GITHUB_URL" install_sccache || true
 # ccache's package has made its links before `cc` and `c++` existed.
 if is_installed ccache; then update-ccache-symlinks; fi

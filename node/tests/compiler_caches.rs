@@ -403,13 +403,20 @@ async fn cargo_gets_its_dependencies_back_but_runs_their_build_scripts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directory_that_cannot_be_kept_gives_a_warning() {
-    let script = "mkdir -p ~/.m2/repository/a/1; cd ~/.m2/repository/a/1; echo 'a.jar>central=' >_remote.repositories; truncate -s 3G a.jar";
+async fn downloads_are_kept_as_far_as_they_fit_and_a_failure_gives_a_warning() {
+    // In the first run, a folder is in the way of the init's archive.
+    let script = "[ $GITHUB_RUN_NUMBER != 1 ] || mkdir $RUNNER_TEMP/troupe-archive
+        mkdir -p ~/.m2/repository/a/1; cd ~/.m2/repository/a/1; echo maven has $(ls *.jar) end
+        printf 'a.jar>central=\\nb.jar>central=\\n' >_remote.repositories; truncate -s 3G a.jar; echo b >b.jar";
     let project =
         Project::checked_out("      - run: sh -e script", &[("script", script), ("pom.xml", "1")]).await;
+
     let ended = project.push("succeeded").await;
     let shown = project.team.set(&format!("run show {}", ended.run["id"].as_str().unwrap())).await;
-    assert!(shown.contains("cannot keep maven-downloads: it has over 2 GiB"), "{shown}");
+    assert!(shown.contains("cannot keep maven-downloads: "), "{shown}");
+
+    project.push("succeeded").await.says(0, "maven has end");
+    project.push("succeeded").await.says(0, "maven has b.jar end");
     project.team.node.stop().await;
 }
 

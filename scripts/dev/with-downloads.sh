@@ -90,19 +90,11 @@ make_go() {
 }
 
 make_github() {
-    local release=mikefarah/yq/releases/latest/download name
+    local release=mikefarah/yq/releases/latest/download
     from_conda go-yq --no-deps
     mkdir -p "$release"
     cp "$WORK/conda/bin/yq" "$release/yq_linux_$ARCH"
     printf 'yq_linux_%s  %s\n' "$ARCH" "$(sha256 "$WORK/conda/bin/yq")" >"$release/checksums"
-
-    release=mozilla/sccache/releases/download/v0.11.0
-    name=sccache-v0.11.0-$(uname -m)-unknown-linux-musl
-    from_conda sccache=0.11.0 --no-deps
-    mkdir -p "$release" "$WORK/$name"
-    cp "$WORK/conda/bin/sccache" "$WORK/$name"
-    pack "$release/$name.tar.gz" "$name"
-    sha256 "$release/$name.tar.gz" >"$release/$name.tar.gz.sha256"
 
     from_conda gh kustomize kubernetes-kind --no-deps
     (make_gh)

@@ -154,10 +154,10 @@ async fn pip_finds_its_wheels_and_follows_the_index() {
     );
     let project = Project::checked_out(&step_with("pip", &format!("set -e; {script}")), &[]).await;
 
-    assert_eq!(count(project.push("succeeded").await.says(0, "got first first"), "stored"), 2);
+    assert_eq!(count(project.push("succeeded").await.says(0, "got first first"), "stored"), 1);
     assert_eq!(registry.take_downloads(), 2);
     assert_eq!(count(project.push("succeeded").await.says(0, "got first first"), "stored"), 0);
-    assert_eq!(registry.take_downloads(), 0);
+    assert_eq!(registry.take_downloads(), 1, "a source is downloaded and built in every run");
 
     registry.publish(PUBLISH_TO_PIP, "1", "replaced");
     project.push("succeeded").await.says(0, "got replaced replaced");

@@ -57,7 +57,6 @@ def build_image(tools: Path) -> None:
         "python": install_from_conda(tools / "python", "python=3.13", "pip", "--relocate-prefix", "/opt/tools/python"),
         "rustup": find_program("rustup"),
         "rust": run("rustc", "--print", "sysroot"),
-        "sccache": install_from_conda(tools / "sccache", "sccache=0.11.0"),
     }
     mounts = [f"--volume={path}:/given/{name}:ro" for name, path in given.items()]
     container = run("docker", "create", "--user=root", *mounts, BASE, "nice", "-n", "19", "/given/install")

@@ -15,16 +15,15 @@ apt-get update -qq
 apt-get install -qq --no-install-recommends gcc libc6-dev >/dev/null
 apt-get clean
 
-mkdir -p /opt/tools /opt/sccache /usr/lib/jvm
+mkdir -p /opt/tools /usr/lib/jvm
 cd /opt/tools
-cp -a /given/{go,java,maven,node,python,sccache} .
+cp -a /given/{go,java,maven,node,python} .
 chown -hR runner: node python
 add_to_tool_cache go "$(sed -n '1s/^go//p' go/VERSION)" go
 add_to_tool_cache Java_Temurin-Hotspot_jdk "$(sed -n 's/^JAVA_VERSION="\(.*\)"/\1/p' java/release)" java
 add_to_tool_cache node "$(node/bin/node -p process.versions.node)" node
 add_to_tool_cache Python "$(python/bin/python --version | cut -d ' ' -f 2)" python
 ln -s "$PWD"/{go/bin/go,maven/bin/mvn,node/bin/{node,npm,npx}} /usr/bin
-ln -s "$PWD/sccache/bin/sccache" /opt/sccache
 ln -s "$PWD/java" "$JAVA_HOME"
 # Plugins name repositories of their own. Those seem empty, so that Maven asks only its central one.
 cat >maven/conf/settings.xml <<'END'

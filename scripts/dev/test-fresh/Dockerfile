@@ -12,6 +12,6 @@ USER runner
 FROM few AS all
 USER root
 COPY --from=troupe/runner-small:local /etc/apt/sources.list /etc/apt/
-RUN apt-get update && apt-get install -y --no-install-recommends cargo ccache gcc golang-go libc6-dev maven sccache \
+RUN apt-get update && apt-get install -y --no-install-recommends cargo ccache gcc golang-go libc6-dev maven \
     && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb && : >/etc/apt/sources.list
 USER runner

@@ -83,7 +83,6 @@ check_other_tools_run() {
     composer --version
     python3 -c 'import jinja2, requests'
     prints 'a: 2' yq '.a += 1' <<<'a: 1'
-    prints WebDAV /opt/sccache/sccache --help
     prints ccache readlink /usr/lib/ccache/cc
     ping -c 1 127.0.0.1
     prints en_US.utf8 locale -a

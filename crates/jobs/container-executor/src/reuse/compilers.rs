@@ -12,6 +12,7 @@ use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use shortcuts::node_payoffs::phase_millis;
 use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage};
 
+use self::own_downloads::AUTOMATIC_NPM_CACHE;
 use super::driver::{Miss, Shortcut};
 
 /// Each tool with the words by which a job shows that it caches it in its own way. Bazel's sandbox breaks ccache.
@@ -22,7 +23,7 @@ const COMPILERS: [(&str, &[&str]); 11] = [
     ("gradle", &["build-cache", "/.gradle"]),
     ("cargo-downloads", &["rust-cache", ".cargo/registry"]),
     // An install without the registry fails on a fresh machine, so it must find no downloads either.
-    ("go-downloads", &["setup-go", "pkg/mod", "goproxy=off"]),
+    ("go-downloads", &["setup-go", "pkg/mod", "goproxy=off", "goproxy\noff"]),
     ("maven-downloads", &[".m2", "--offline", "mvn -o", "mvnw -o"]),
     ("gradle-downloads", &["setup-gradle", "gradle-build-action", "/.gradle", "--offline"]),
     ("npm-downloads", &["npm config get cache", "--offline", "config_offline"]),
@@ -79,23 +80,64 @@ fn usage(details: &AttemptDetails) -> Usage {
 }
 
 fn choose(spec: &JobSpec, event: &Event) -> String {
-    let texts = Vec::from_iter(spec.texts().into_iter().map(|text| text.as_str().to_ascii_lowercase()));
-    let is_mentioned = |word: &&str| texts.iter().any(|text| text.contains(word));
-    let left = COMPILERS.iter().filter(|(_, own)| !own.iter().any(is_mentioned));
-    let names = Vec::from_iter(left.map(|(name, _)| *name));
-    with_directories(names, &spec.steps, event).join(",")
+    let texts: Vec<&str> = spec.texts().into_iter().map(|text| text.as_str()).collect();
+    let text = searchable(&texts);
+    with_directories(tools_left_by(&text), &spec.steps, &text, event).join(",")
+}
+
+/// The value of a variable in `env` is on the line after its name.
+fn searchable(texts: &[&str]) -> String {
+    texts.join("\n").to_ascii_lowercase().replace(['"', '\''], "")
+}
+
+fn tools_left_by(text: &str) -> Vec<&'static str> {
+    let created = own_downloads::created_by(text);
+    let is_mentioned = |word: &&str| text.contains(word);
+    let left =
+        COMPILERS.iter().filter(|(name, own)| !own.iter().any(is_mentioned) && !created.contains(name));
+    left.map(|(name, _)| *name).collect()
 }
 
 /// Names the directories that the init keeps for Go and Cargo. Leaves out what the job's steps cache themselves.
-fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
+fn with_directories(
+    names: Vec<&'static str>,
+    steps: &[StepSpec],
+    text: &str,
+    event: &Event,
+) -> Vec<&'static str> {
     let mut own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
-    own.extend(steps.iter().flat_map(|step| own_downloads::cached_by(&step.action)));
+    own.extend(steps.iter().flat_map(|step| own_downloads::cached_by(&step.action, text)));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
         ("go", true) if event.is_proposal() => vec!["go-additions", "go-fallback"],
         ("go", true) => vec!["go-additions"],
         ("go", false) => vec!["go-directory"],
         ("cargo", false) => vec!["cargo-directory"],
+        ("npm-downloads", false) if own.contains(&AUTOMATIC_NPM_CACHE) => vec![name, AUTOMATIC_NPM_CACHE],
         (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tool_is_left_alone_if_the_job_is_offline_or_creates_its_folder() {
+        let cases: [(&[&str], &[&str]); 6] = [
+            (&["GOPROXY", "off"], &["go-downloads"]),
+            (&["export GOPROXY='off'"], &["go-downloads"]),
+            (&["cd app && mkdir ~/.npm", "bash"], &["npm-downloads"]),
+            (&["ln -s /mnt \"$HOME/.cache\""], &["go", "pip-downloads"]),
+            (&["mkdir -p ~/.cache"], &[]),
+            (&["mkdir .npm; mv tool ~; mv tool ~/.cargo/bin"], &[]),
+        ];
+
+        for (texts, expected) in cases {
+            let left = tools_left_by(&searchable(texts));
+            let alone: Vec<&str> =
+                COMPILERS.iter().map(|(name, _)| *name).filter(|name| !left.contains(name)).collect();
+            assert_eq!(alone, expected, "{texts:?}");
+        }
+    }
 }

@@ -14,7 +14,7 @@ use super::lent_trees::{self, Tree};
 
 /// The node shares the objects in this folder only between runs of one job, and gives none to a fork.
 pub(super) const FOLDER: &str = "troupe-downloads";
-/// A larger directory is not kept, because its archive is a second copy on the job's disk.
+/// No more of a directory is kept, because its archive is a second copy on the job's disk.
 pub(super) const MAX_BYTES: u64 = 2 << 30;
 
 /// Files by their paths in a directory.
@@ -79,10 +79,8 @@ fn unpack(mut archive: impl Read, to: &Path, modified: SystemTime) -> io::Result
 
 /// Stores regular files. The archive is written in `temp` first.
 pub(super) fn store(object: &str, directory: &Path, files: Files, temp: &Path) -> io::Result<()> {
-    match size(&files) {
-        0 => return Ok(()),
-        1..=MAX_BYTES => {}
-        _ => return Err(io::Error::other(format!("it has over {} GiB", MAX_BYTES >> 30))),
+    if size(&files) == 0 {
+        return Ok(());
     }
     let mut archive = BufWriter::new(unnamed_file(temp)?);
     for (path, found) in files {
@@ -105,6 +103,17 @@ pub(super) fn store(object: &str, directory: &Path, files: Files, temp: &Path) -
 
 pub(super) fn size(files: &Files) -> u64 {
     files.iter().map(|(_, found)| found.len()).sum()
+}
+
+/// Takes the largest files out of the list until the rest fits in [`MAX_BYTES`], and returns them.
+pub(super) fn take_excess(files: &mut Files) -> Files {
+    files.sort_by_cached_key(|(path, found)| (found.len(), path.clone()));
+    let mut bytes = 0;
+    let first = files.iter().position(|(_, found)| {
+        bytes += found.len();
+        bytes > MAX_BYTES
+    });
+    first.map_or_else(Files::new, |first| files.split_off(first))
 }
 
 fn unnamed_file(temp: &Path) -> io::Result<File> {

@@ -12,8 +12,8 @@ use crate::launch::find_program;
 
 /// The init acts as ccache's `compiler_check` if it is started through a link with this name.
 pub const CHECK_NAME: &str = "cc-check";
-/// Where Debian and Fedora have the links that let ccache stand in for each installed compiler.
-const LINKS: [&str; 2] = ["/usr/lib/ccache", "/usr/lib64/ccache"];
+/// Where Alpine and Arch, Debian, and Fedora have the links that let ccache stand in for each installed compiler.
+const LINKS: [&str; 3] = ["/usr/lib/ccache/bin", "/usr/lib/ccache", "/usr/lib64/ccache"];
 const BAZEL_FILES: [&str; 3] = ["MODULE.bazel", "WORKSPACE", "WORKSPACE.bazel"];
 /// These variables act like options of GCC or Clang.
 const OPTION_VARIABLES: [&str; 8] = [

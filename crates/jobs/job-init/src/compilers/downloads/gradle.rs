@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::super::archive::{self, MAX_BYTES};
 use super::super::gradle::home;
 use super::{Basis, Destination, Files, Step, Store, has_ending, may_have_build_file, read_all};
 
@@ -66,7 +67,9 @@ fn select_distributions(_: &Destination, files: &mut Files) {
 
     let marks = files.iter().filter(|(path, _)| has_ending(path, &[".ok"]));
     let unpacked = marks.filter_map(|(_, found)| found.modified().ok()).max();
-    if files.iter().any(|(_, found)| found.modified().ok() > unpacked) {
+    let is_edited = files.iter().any(|(_, found)| found.modified().ok() > unpacked);
+    // The wrapper would take a part of a distribution for the whole.
+    if is_edited || archive::size(files) > MAX_BYTES {
         files.clear();
     }
 }

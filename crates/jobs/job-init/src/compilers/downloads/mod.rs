@@ -23,7 +23,7 @@ use super::archive::{self, Files};
 use super::build_cache::warn;
 use super::step::{Step, digest};
 
-const STORES: [Store; 9] = [
+const STORES: [Store; 8] = [
     cargo::CRATES,
     go::MODULES,
     maven::RELEASES,
@@ -32,7 +32,6 @@ const STORES: [Store; 9] = [
     npm::TARBALLS,
     pnpm::PACKAGES,
     pip::RESPONSES,
-    pip::BUILT_WHEELS,
 ];
 /// Storing a directory again takes longer than downloading a small part of it, so it must have grown by one in this many.
 const GROWTH: u64 = 10;
@@ -163,8 +162,23 @@ impl Destination {
         if !self.has_grown(&files) {
             return Ok(Files::new());
         }
-        (store.select)(self, &mut files);
+        let files = self.select_what_fits(store, files);
         Ok(if self.has_grown(&files) { files } else { Files::new() })
+    }
+
+    fn select_what_fits(&self, store: &Store, mut files: Files) -> Files {
+        let mut selected = files.clone();
+        (store.select)(self, &mut selected);
+        let excess: BTreeSet<_> =
+            archive::take_excess(&mut selected).into_iter().map(|(path, _)| path).collect();
+        if excess.is_empty() {
+            return selected;
+        }
+
+        // The second selection drops the files that refer to the excess.
+        files.retain(|(path, _)| !excess.contains(path));
+        (store.select)(self, &mut files);
+        files
     }
 
     fn has_grown(&self, files: &Files) -> bool {

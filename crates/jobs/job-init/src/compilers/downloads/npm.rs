@@ -2,16 +2,18 @@
 //! names, and checks it while it reads.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use serde_json::Value;
 
 use super::super::step::settings_in;
-use super::{Basis, Destination, Files, Step, Store};
+use super::{Basis, Destination, Files, Step, Store, read_all};
 
 /// How the keys of downloads begin. Other keys belong to what npm has packed from a file, a folder or git.
 const DOWNLOAD_KEY: &str = "make-fetch-happen:request-cache:";
+/// Is in `TROUPE_COMPILER_CACHES` if the job has a `setup-node` that decides by itself whether to cache.
+const AUTOMATIC_CACHE: &str = "automatic-npm-cache";
 const GZIP_START: &[u8] = b"\x1f\x8b";
 
 pub(super) const TARBALLS: Store = Store {
@@ -19,7 +21,7 @@ pub(super) const TARBALLS: Store = Store {
     project_files: &["package.json"],
     basis: Basis::CheckedByTool { programs: &["npm", "npx"] },
     directory: |step| step.in_home(".npm/_cacache"),
-    is_excluded: is_offline,
+    is_excluded: |step| is_offline(step) || may_be_cached_by_setup_node(step),
     select,
 };
 
@@ -27,6 +29,16 @@ pub(super) const TARBALLS: Store = Store {
 pub(super) fn is_offline(step: &Step) -> bool {
     let settings = settings_in(step.files_named(&[".npmrc", "pnpm-workspace.yaml"]));
     settings.lines().any(|line| matches!(line, "offline" | "offline=true" | "offline:true"))
+}
+
+/// The action saves npm's directory if the project names its package manager. That is unknown before the checkout.
+fn may_be_cached_by_setup_node(step: &Step) -> bool {
+    step.leaves_to_init(AUTOMATIC_CACHE, &[]) && may_name_package_manager(&step.workspace)
+}
+
+fn may_name_package_manager(workspace: &Path) -> bool {
+    !workspace.join(".git").exists()
+        || read_all(&[workspace.join("package.json")]).contains("\"packageManager\"")
 }
 
 fn select(destination: &Destination, files: &mut Files) {
@@ -59,8 +71,17 @@ pub(super) fn parse_integrity(integrity: &str) -> Option<(&str, String)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::kept;
+    use super::super::tests::{kept, write_files};
     use super::*;
+
+    #[test]
+    fn package_manager_is_unknown_before_the_checkout() {
+        let may_name = |files: &[(&str, &[u8])]| may_name_package_manager(write_files(files).path());
+
+        assert!(may_name(&[]));
+        assert!(may_name(&[(".git/HEAD", b""), ("package.json", br#"{"packageManager": "npm@11.0.0"}"#)]));
+        assert!(!may_name(&[(".git/HEAD", b""), ("package.json", b"{}")]));
+    }
 
     #[test]
     fn only_downloaded_tarballs_are_kept() {

@@ -1,13 +1,10 @@
-//! The wheels that pip 23.3 or later has downloaded, and those that pip has built. No page of an index is kept.
+//! The wheels that pip 23.3 or later has downloaded. No page of an index is kept, and no wheel that pip has built.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
-use sha2::{Digest, Sha224};
-
-use super::{Basis, Destination, Files, Step, Store, has_ending};
+use super::{Basis, Destination, Files, Store, has_ending};
 
 /// How a wheel begins, and the description of one that an index serves beside it.
 const BODY_STARTS: [&[u8]; 2] = [b"PK\x03\x04", b"Metadata-Version:"];
@@ -18,31 +15,38 @@ const PYPI_FILE: &[u8] = b"\xb3x-pypi-file-project";
 
 pub(super) const RESPONSES: Store = Store {
     tool: "pip-downloads",
-    project_files: &["*.py", "*requirements.txt", "pyproject.toml", "tox.ini"],
+    project_files: &["*requirements.txt", "noxfile.py", "pyproject.toml", "setup.py", "tox.ini"],
     basis: Basis::CheckedByTool { programs: &["pip", "pip3", "pipx"] },
-    directory: |step| in_cache(step, "http-v2"),
+    directory: |step| Some(step.directory("XDG_CACHE_HOME", ".cache")?.join("pip/http-v2")),
     is_excluded: |_| false,
     select: select_responses,
 };
 
-pub(super) const BUILT_WHEELS: Store =
-    Store { directory: |step| in_cache(step, "wheels"), select: select_built_wheels, ..RESPONSES };
-
-fn in_cache(step: &Step, folder: &str) -> Option<PathBuf> {
-    Some(step.directory("XDG_CACHE_HOME", ".cache")?.join("pip").join(folder))
-}
-
 /// A response is two files: `NAME` has its headers, and `NAME.body` its body.
 fn select_responses(destination: &Destination, files: &mut Files) {
+    let bodies = files.iter().filter(|(path, _)| has_ending(path, &[".body"]));
+    let restored = bodies.clone().filter(|(path, _)| destination.restored.contains(path));
+    let restored: Vec<_> = restored.map(|(path, found)| (path, found.len())).collect();
+
     let mut selected = BTreeSet::new();
-    for (body, _) in files.iter().filter(|(path, _)| has_ending(path, &[".body"])) {
+    for (body, found) in bodies {
         let headers = body.with_extension("");
         let is_wheel = BODY_STARTS.iter().any(|start| destination.starts_with(body, start));
-        if is_wheel && require_check(&destination.directory.join(&headers)).is_some() {
+        if is_wheel
+            && !is_copy(destination, body, found.len(), &restored)
+            && require_check(&destination.directory.join(&headers)).is_some()
+        {
             selected.insert(headers);
         }
     }
     files.retain(|(path, _)| selected.contains(&path.with_extension("")));
+}
+
+/// An index that redirects to signed URLs gives a wheel another URL in every run, so pip would never find the copy.
+fn is_copy(destination: &Destination, body: &Path, size: u64, restored: &[(&PathBuf, u64)]) -> bool {
+    let mut as_large = restored.iter().filter(|(_, other_size)| *other_size == size);
+    !destination.restored.contains(body)
+        && as_large.any(|(other, _)| destination.sha1(other) == destination.sha1(body))
 }
 
 /// Makes pip ask the index whether the file has changed. pip finds a response by its URL alone, and most indexes let a file
@@ -65,39 +69,11 @@ fn find(bytes: &[u8], name: &[u8]) -> Option<usize> {
     bytes.windows(name.len()).position(|window| window.eq_ignore_ascii_case(name))
 }
 
-/// Leaves out wheels with native code. Those depend on the machine's libraries and on variables, which pip's key lacks.
-fn select_built_wheels(destination: &Destination, files: &mut Files) {
-    let wheels = files.iter().map(|(path, _)| path).filter(|path| has_ending(path, &["-none-any.whl"]));
-    let mut selected = BTreeSet::new();
-    for wheel in wheels {
-        let origin = wheel.with_file_name("origin.json");
-        if is_keyed_by_content(destination, &origin) == Some(true) {
-            selected.extend([wheel.clone(), origin]);
-        }
-    }
-    files.retain(|(path, _)| selected.contains(path));
-}
-
-/// The folder's name is a digest of the source's URL, the version of Python, and the source's checksum if the index has named
-/// one. `origin.json` has a checksum in any case, so only the name shows that pip would notice another source.
-fn is_keyed_by_content(destination: &Destination, origin: &Path) -> Option<bool> {
-    let source: Value = serde_json::from_str(&destination.read(origin)).ok()?;
-    let url = source["url"].as_str().filter(|url| url.starts_with("http"))?;
-    let sum = source["archive_info"]["hashes"]["sha256"].as_str()?;
-    let name = origin.parent()?.to_str()?.replace('/', "");
-
-    Some((0..100).any(|minor| folder_name(url, sum, minor) == name))
-}
-
-fn folder_name(url: &str, sum: &str, python_minor: u8) -> String {
-    let python = format!(r#""interpreter_name":"cp","interpreter_version":"3{python_minor}""#);
-    hex::encode(Sha224::digest(format!(r#"{{{python},"sha256":"{sum}","url":"{url}"}}"#)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tests::{kept, kept_in, write_files};
     use super::*;
+    use crate::compilers::archive::MAX_BYTES;
 
     #[test]
     fn wheels_of_other_indexes_than_pypi_lose_their_date_and_pages_are_not_kept() {
@@ -122,19 +98,25 @@ mod tests {
     }
 
     #[test]
-    fn built_wheel_is_kept_only_if_it_is_pure_and_its_key_has_the_checksum_of_a_download() {
-        let kept_count = |url: &str, sum_in_key: &str, wheel: &str| {
-            let folder = folder_name(url, sum_in_key, 12);
-            let origin = format!(r#"{{"url": "{url}", "archive_info": {{"hashes": {{"sha256": "ab"}}}}}}"#);
-            let files: [(&str, &[u8]); 2] =
-                [(&format!("{folder}/origin.json"), origin.as_bytes()), (&format!("{folder}/{wheel}"), b"x")];
-            kept(&BUILT_WHEELS, "", &[], &files).len()
+    fn restored_wheel_is_not_kept_again_under_another_url() {
+        let stored = |body: &[u8]| {
+            let files: [(&str, &[u8]); 4] =
+                [("new", ETAG), ("new.body", body), ("old", ETAG), ("old.body", b"PK\x03\x04a")];
+            kept(&RESPONSES, "", &["old", "old.body"], &files)
         };
-        let url = "https://example.com/a-1.tar.gz";
 
-        assert_eq!(kept_count(url, "ab", "a-1-py3-none-any.whl"), 2);
-        assert_eq!(kept_count(url, "", "a-1-py3-none-any.whl"), 0);
-        assert_eq!(kept_count(url, "ab", "a-1-cp312-cp312-linux_x86_64.whl"), 0);
-        assert_eq!(kept_count("file:///a-1.tar.gz", "ab", "a-1-py3-none-any.whl"), 0);
+        assert!(stored(b"PK\x03\x04a").is_empty());
+        assert_eq!(stored(b"PK\x03\x04b"), ["new", "new.body", "old", "old.body"]);
+    }
+
+    #[test]
+    fn wheel_that_does_not_fit_is_left_out_with_its_headers() {
+        let wheel = BODY_STARTS[0];
+        let directory =
+            write_files(&[("large", ETAG), ("large.body", wheel), ("small", ETAG), ("small.body", wheel)]);
+        let large = fs::File::options().write(true).open(directory.path().join("large.body")).unwrap();
+        large.set_len(MAX_BYTES).unwrap();
+
+        assert_eq!(kept_in(directory.path(), &RESPONSES, "", &[]), ["small", "small.body"]);
     }
 }

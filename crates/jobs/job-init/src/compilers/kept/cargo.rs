@@ -4,7 +4,7 @@
 //! the kept directory if its inputs are unchanged. There, each call has a folder with its outputs in `out`, what it
 //! has printed in `messages`, what its [macros] may have read, and a `checksum` of its inputs and outputs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -216,6 +216,13 @@ pub(super) fn select(directory: &Path, used_since: SystemTime) -> io::Result<Fil
     Ok(calls.concat())
 }
 
+/// Returns the folders of the calls that the compiler has made since a time. A call whose inputs have changed is recorded
+/// under the same paths again, and a replay renews the times of its checksum and its outputs.
+pub(super) fn recorded_calls(files: &Files, since: SystemTime) -> HashSet<&Path> {
+    let renewed = files.iter().filter(|(_, found)| found.modified().is_ok_and(|at| at >= since));
+    renewed.filter(|(path, _)| path.ends_with("messages")).filter_map(|(path, _)| path.parent()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,6 +266,23 @@ mod tests {
             fs::write(path(changed), "patched").unwrap();
             assert!(!call.replay().unwrap(), "{changed}");
         }
+    }
+
+    #[test]
+    fn call_counts_as_recorded_only_if_its_messages_are_new() {
+        let root = tempfile::tempdir().unwrap();
+        for call in ["recorded", "replayed"] {
+            fs::create_dir(root.path().join(call)).unwrap();
+            fs::write(root.path().join(call).join("checksum"), "").unwrap();
+            fs::write(root.path().join(call).join("messages"), "").unwrap();
+        }
+        let restored = File::open(root.path().join("replayed/messages")).unwrap();
+        restored.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let since = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(1);
+
+        let files = select(root.path(), since).unwrap();
+
+        assert_eq!(recorded_calls(&files, since), HashSet::from([Path::new("recorded")]));
     }
 
     #[test]

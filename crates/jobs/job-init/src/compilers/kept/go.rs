@@ -10,7 +10,6 @@ use std::time::SystemTime;
 use super::KeptDirectory;
 use super::go_outputs::{PACKAGE_START, is_reusable};
 use crate::compilers::archive::{self, Files};
-use crate::compilers::build_cache::warn;
 use crate::compilers::step::Step;
 
 pub(super) const TOOL: &str = "go-directory";
@@ -145,15 +144,7 @@ pub(super) fn select(cache: &Path, used_since: SystemTime) -> io::Result<Files> 
     }
     // Go takes an action without its output as a miss.
     let mut files = Vec::from_iter(files);
-    files.sort_by_key(|(_, found)| found.len());
-    let mut bytes = 0;
-    files.retain(|(_, found)| {
-        bytes += found.len();
-        bytes <= archive::MAX_BYTES
-    });
-    if bytes > archive::MAX_BYTES {
-        warn("keep Go's largest packages", &io::Error::other(format!("its cache has {bytes} bytes")));
-    }
+    archive::take_excess(&mut files);
     Ok(files)
 }
 

@@ -184,7 +184,7 @@ fn search_library(library: &Path, temp: &Path) -> io::Result<String> {
 
     let content = fs::read(library)?;
     let mut lines = find_run_variables(&content);
-    let is_covered = |symbols: Vec<&str>| !symbols.iter().any(|symbol| UNCOVERED_SYMBOLS.contains(symbol));
+    let is_covered = |symbols: Vec<&str>| !symbols.iter().any(|symbol| is_uncovered(library, symbol));
     if !elf::dynamic_symbols(&content).is_some_and(is_covered) {
         lines.push(UNCOVERED);
     }
@@ -195,7 +195,27 @@ fn search_library(library: &Path, temp: &Path) -> io::Result<String> {
     fs::rename(draft, note).map(|()| found)
 }
 
+/// Many crates depend on `rustversion`. It asks the clock only for the text of an error, and a failed call is not kept.
+fn is_uncovered(library: &Path, symbol: &str) -> bool {
+    let name = library.file_name().unwrap_or_default().to_string_lossy();
+    UNCOVERED_SYMBOLS.contains(&symbol) && !(symbol == "clock_gettime" && name.starts_with("librustversion-"))
+}
+
 fn find_run_variables(content: &[u8]) -> Vec<&'static str> {
     let text = String::from_utf8_lossy(content);
     RUN_VARIABLES.into_iter().filter(|part| text.contains(part)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rustversion_may_ask_the_clock() {
+        let rustversion = Path::new("deps/librustversion-1a.so");
+
+        assert!(!is_uncovered(rustversion, "clock_gettime"));
+        assert!(is_uncovered(rustversion, "socket"));
+        assert!(is_uncovered(Path::new("deps/librustversion_date-1a.so"), "clock_gettime"));
+    }
 }

@@ -129,7 +129,11 @@ fn store(note: &Path) -> io::Result<()> {
         _ => go::select(directory, used_since)?,
     };
     files.retain(|(path, _)| base.is_empty() || !Path::new(base).join(path).exists());
-    let restored: HashSet<&Path> = restored.iter().map(Path::new).collect();
+    let mut restored: HashSet<&Path> = restored.iter().map(Path::new).collect();
+    if tool == cargo::TOOL {
+        let recorded = cargo::recorded_calls(&files, used_since);
+        restored.retain(|path| !path.ancestors().any(|folder| recorded.contains(folder)));
+    }
     let new = Vec::from_iter(files.iter().filter(|(path, _)| !restored.contains(path.as_path())).cloned());
     if archive::size(&new) < archive::size(&files) / NEW_SHARE {
         return Ok(());
