@@ -55,12 +55,16 @@ pub enum Record<'a> {
     Access(Access, &'a Path),
 }
 
+/// With this word, a script asks the package `ci-info` about the run's event.
+pub const ASKS_FOR_EVENT: &str = "isPR";
+
 /// Returns whether a [`Record::Word`] is written for this word.
 #[must_use]
 pub fn may_name_variable(word: &[u8]) -> bool {
     let prefixes: [&[u8]; 4] = [b"GITHUB_", b"FORGEJO_", b"CI_", b"RUNNER_"];
     word.last_chunk::<5>().is_some_and(|end| end.eq_ignore_ascii_case(b"TOKEN"))
         || prefixes.iter().any(|prefix| word.starts_with(prefix))
+        || word == ASKS_FOR_EVENT.as_bytes()
 }
 
 #[must_use]

@@ -66,6 +66,7 @@ fn install_names_its_lock_file_behind_any_interpreter() {
             "package-lock.json",
         ),
         ("/usr/bin/node /opt/pnpm/bin/pnpm.cjs i --frozen-lockfile", "pnpm-lock.yaml"),
+        ("node pnpm.cjs recursive install", "pnpm-lock.yaml"),
         ("node .yarn/releases/yarn-4.1.0.cjs", "yarn.lock"),
         ("/root/.local/bin/uv sync --locked --group dev", "uv.lock"),
         ("python3.12 -W ignore -m poetry install", "poetry.lock"),

@@ -2,13 +2,17 @@
 
 use domain::EventKind;
 use workflow::expression::Value;
-use workflow::setup::Setup;
+use workflow::setup::{LockFile, Setup};
 use workflow::steps::SequencerInput;
 
 use crate::support::{Tree, event, job_spec, run_of};
 
-/// The job has the given keys, and a checkout before its other steps.
 fn describe(keys: &str, steps: &str) -> String {
+    describe_without(keys, steps, Vec::new())
+}
+
+/// The job has the given keys, and a checkout before its other steps.
+fn describe_without(keys: &str, steps: &str, missing: Vec<LockFile>) -> String {
     let text = format!(
         "on: push\njobs:\n  a: {{runs-on: linux, {keys} steps: [{{uses: actions/checkout@v4}}, {steps}]}}"
     );
@@ -32,7 +36,7 @@ fn describe(keys: &str, steps: &str) -> String {
         fixed_env: Vec::new(),
         secrets: Default::default(),
     };
-    Setup::find(input).map_or_else(|why| why.to_string(), |setup| setup.to_string())
+    Setup::find_without(input, missing).map_or_else(|why| why.to_string(), |setup| setup.to_string())
 }
 
 #[track_caller]
@@ -106,10 +110,24 @@ fn set_up_ends_before_what_floats_and_says_what_would_fix_it() {
         ("", &after("{uses: actions/setup-go@v5, with: {check-latest: true}}"), "leave out `check-latest`"),
         ("", &after("{uses: astral-sh/setup-uv@v6}"), "step 3 runs `astral-sh/setup-uv`"),
         ("", &after("{uses: astral-sh/setup-uv@v6, with: {version: 0.8.22}}"), "after step 3; step 4"),
+        ("", &after("{uses: pnpm/action-setup@v4, with: {run_install: true}}"), "after step 3; step 4"),
+        ("", &after("{uses: pnpm/action-setup@v4, with: {run_install: 'args: [-g, a]'}}"), "`run_install`"),
         ("", &after("{uses: dtolnay/rust-toolchain@stable}"), "set `toolchain` to an exact version"),
         ("", &after("{uses: dtolnay/rust-toolchain@1.80.0}"), "after step 3; step 4"),
         ("x-troupe: {setup: own},", &after("{id: own, run: npm i tool}"), "after step 3, as"),
     ]);
+}
+
+#[test]
+fn set_up_ends_before_the_step_whose_lock_file_is_missing() {
+    let advice = "runs `npm install`, which nothing fixes. To reuse it, commit package-lock.json";
+    for (steps, start) in [
+        ("{run: apt-get install jq}, {run: npm install}, {run: make}", "ends after step 2; step 3"),
+        ("{run: apt-get install jq}, {run: npm install && make}", "ends after step 2; step 3"),
+        ("{run: npm install}, {run: make}", "step 2"),
+    ] {
+        assert_eq!(describe_without("", steps, vec![LockFile::NPM]), format!("{start} {advice}"));
+    }
 }
 
 #[test]

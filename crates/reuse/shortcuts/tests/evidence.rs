@@ -13,8 +13,10 @@ use shortcuts::setup::tracked::TrackedInputs;
 const NPM_CI: &str = "run node /usr/bin/npm ci; read package-lock.json; peer 10.0.0.1:443";
 
 fn listing(id_of_extra: &str) -> Listing {
-    let files = [("package-lock.json", "1"), (".npmrc", "1"), ("extra.txt", id_of_extra)];
-    files.map(|(path, id)| (PathBuf::from(path), (TrackedKind::File, id.to_owned()))).into()
+    let same = "package.json package-lock.json yarn.lock uv.lock poetry.lock .npmrc setup.py .yarn/releases/yarn-4.cjs";
+    let files =
+        same.split(' ').map(|path| (path, "1")).chain([("extra.txt", id_of_extra), ("app.py", id_of_extra)]);
+    files.map(|(path, id)| (PathBuf::from(path), (TrackedKind::File, id.to_owned()))).collect()
 }
 
 /// Writes the trace of one step. Each `run` is a child of the current program.
@@ -150,6 +152,8 @@ fn action_may_fetch_its_tool_but_its_installs_of_the_project_count() {
 
 #[test]
 fn hooks_must_not_name_the_run_or_the_processor() {
+    let asks_ci =
+        "NPM; run node hook.js; word isPR m/ci-info/index.js; word GITHUB_EVENT_NAME m/ci-info/vendors.json";
     assert_judged(
         Step::Script,
         &[
@@ -161,6 +165,13 @@ fn hooks_must_not_name_the_run_or_the_processor() {
             ),
             ("NPM; read .npmrc; word GH_TOKEN .npmrc", "it reads .npmrc, which names GH_TOKEN"),
             ("NPM; run node -e f(process.env.GITHUB_REF_NAME)", "with code that names GITHUB_REF_NAME"),
+            (
+                "run node .yarn/releases/yarn-4.cjs; read yarn.lock; read .yarn/releases/yarn-4.cjs; \
+                 word GITHUB_SHA .yarn/releases/yarn-4.cjs",
+                "",
+            ),
+            (asks_ci, ""),
+            (&format!("{asks_ci}; word isPR hook.js"), "names GITHUB_EVENT_NAME"),
             ("NPM; run cc -march=native a.c", "it builds with -march=native"),
         ],
     );
@@ -186,6 +197,48 @@ fn measured_file_counts_unless_the_package_manager_has_measured_it() {
     assert!(!fits_other_file("run bash -e /step; measure extra.txt"));
     assert!(!fits_other_file("run /bin/sh /bin/npm ci; measure extra.txt"));
     assert!(fits_other_file(&format!("{NPM_CI}; measure extra.txt")));
+
+    let backend = "run python3 /pip/_in_process.py build_editable";
+    assert!(fits_other_file(&format!("{backend}; measure app.py; measure extra.txt")));
+    assert!(fits_other_file(&format!("{backend}; read setup.py; measure app.py")));
+    assert!(!fits_other_file(&format!("{backend}; read setup.py; measure extra.txt")));
+}
+
+#[test]
+fn unlocked_build_tools_may_only_make_editable_installs() {
+    let uv = "run uv sync; read uv.lock; run /c/builds-v0/a/bin/python -c";
+    let hook = "run python /lib/_in_process.py build_wheel";
+    assert_judged(
+        Step::Script,
+        &[
+            (&format!("{uv} backend.build_editable()"), ""),
+            (&format!("{uv} backend.build_editable(); run gcc -c a.c -o a.o"), "no lock file lists"),
+            (&format!("{uv} backend.build_wheel()"), "no lock file lists"),
+            (&format!("run poetry install; read poetry.lock; {hook}"), "no lock file lists"),
+            (&format!("run pip install a; {hook}"), ""),
+        ],
+    );
+}
+
+#[test]
+fn toolchain_file_counts_if_its_reader_has_fetched() {
+    let files = |events: &str| judge(Step::Script, &trace(events)).unwrap().toolchain_files;
+    let rustup = "run rustup component add clippy; read rust-toolchain.toml";
+
+    assert!(files(rustup).is_empty());
+    assert_eq!(files(&format!("{rustup}; peer 10.0.0.1:443")), [PathBuf::from("rust-toolchain.toml")].into());
+}
+
+#[test]
+fn only_a_command_or_an_unchanged_package_file_can_fix_corepack() {
+    let yarn = "run node /bin/yarn; read package.json; read yarn.lock";
+    let prepared = format!("run node /bin/corepack prepare yarn@4.1.0 --activate; in 0; {yarn}");
+    assert_eq!(judge(Step::Script, &trace(&prepared)).unwrap().package_files, None);
+
+    let mut evidence = judge(Step::Script, &trace(yarn)).unwrap();
+    assert_eq!(evidence.package_files, Some([PathBuf::from("package.json")].into()));
+    evidence.add_changes(&["package.json".into()], &listing("1")).unwrap();
+    assert!(evidence.package_files.unwrap().is_empty());
 }
 
 #[test]

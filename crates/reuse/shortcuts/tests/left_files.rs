@@ -1,7 +1,18 @@
 //! What only the files of a set-up's workspace show.
 
 use serde_json::{Value, json};
-use shortcuts::setup::left_files::lost_optional_package;
+use shortcuts::setup::left_files::{lost_optional_package, names_exact_toolchain};
+
+#[test]
+fn toolchain_file_must_name_one_release() {
+    for (channel, is_exact) in
+        [("1.80.0", true), ("nightly-2025-01-02", true), ("1.80", false), ("nightly", false)]
+    {
+        for text in [format!("{channel}\n"), format!("[toolchain]\nchannel = \"{channel}\" # not 1.2.3\n")] {
+            assert_eq!(names_exact_toolchain(&text), is_exact, "{text}");
+        }
+    }
+}
 
 #[test]
 fn optional_package_is_lost_only_if_it_fits_the_platform() {

@@ -15,7 +15,8 @@ https://index.example:443 "GET /simple/lib/ HTTP/1.1" 200 278
   Found link https://files.example/lib-1.0%2Bcpu-py3-none-any.whl (from https://index.example/simple/lib/) (requires-python:>=3), version: 1.0+cpu
   Skipping link: none of the wheel's tags (cp27-none-win32) are compatible: https://files.example/lib-0.9-cp27-none-win32.whl (from https://index.example/simple/lib/)
 "#;
-const DOWNLOAD: &str = r#"  https://files.example:443 "GET /lib-1.0%2Bcpu-py3-none-any.whl.metadata HTTP/1.1" 200 60
+const DOWNLOAD: &str = r#"  Obtaining dependency information for lib from https://files.example/lib-1.0%2Bcpu-py3-none-any.whl.metadata
+  https://files.example:443 "GET /lib-1.0%2Bcpu-py3-none-any.whl.metadata HTTP/1.1" 200 60
   https://files.example:443 "GET /lib-1.0%2Bcpu-py3-none-any.whl HTTP/1.1" 200 607
 "#;
 const OLD_FILES: &str = "offered\tlib-0.9.tar.gz\ta\noffered\tlib-0.9-cp27-none-win32.whl\tb\n";

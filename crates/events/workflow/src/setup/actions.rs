@@ -111,6 +111,9 @@ impl SetupAction {
             }
             ToolCache(_) => exact_unless(is_exact_or_empty("pip-version"), "pip-version"),
             Newest(input) => exact_unless(is_exact(inputs.get(input)), input),
+            NewestOrTracked(_) if inputs.installs_globally() => {
+                Some("list the packages of `run_install` in pnpm-lock.yaml".to_owned())
+            }
             NewestOrTracked(input) => exact_unless(is_exact_or_empty(input), input),
             // The branches of dtolnay's action that are named after a release have no such input.
             Rustup if inputs.get("toolchain").is_empty() && self.name.starts_with("dtolnay/") => {
@@ -132,6 +135,12 @@ impl Inputs<'_> {
     fn get(&self, input: &str) -> &str {
         let variable = input_variable(input);
         self.0.iter().rfind(|(name, _)| *name == variable).map_or("", |(_, value)| value.trim())
+    }
+
+    /// A trace cannot tell such an install of `pnpm/action-setup` from that of pnpm itself.
+    fn installs_globally(&self) -> bool {
+        let mut words = self.get("run_install").split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+        words.any(|word| matches!(word, "-g" | "--global"))
     }
 
     /// `ruby/setup-ruby` has its own list of Ruby's releases, but not of daily builds and gems.

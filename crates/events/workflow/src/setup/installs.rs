@@ -133,10 +133,14 @@ impl Call<'_> {
             _ => ("bun.lock bun.lockb", "list the packages in bun.lock, and use --frozen-lockfile"),
         };
         let follows_lock = !self.has(LOCK_BYPASSES) && !self.has("-g --global");
-        // Corepack fetches these two when they first run, in the version that package.json names.
+        // Corepack fetches these two when they first run. The files that it leaves show whether package.json has decided.
         let is_of_corepack = matches!(program, "pnpm" | "yarn");
+        let operands = match self.operands[..] {
+            ["recursive" | "multi" | "m", ref rest @ ..] if program == "pnpm" => rest,
+            ref whole => whole,
+        };
 
-        Some(match self.operands[..] {
+        Some(match operands[..] {
             [] if self.has("-v --version") => return is_of_corepack.then_some(Fixed),
             ["config" | "cache" | "store", ..] if is_of_corepack && !self.operands.contains(&"add") => Fixed,
             ["ci" | "clean-install", ..] | ["fetch", ..] | ["workspaces", "focus", ..] => {

@@ -19,7 +19,7 @@ pub use installs::{Fixedness, LockFile};
 pub use processes::Process;
 pub(crate) use scope::SetupScope;
 pub use scripts::{SplitScript, split_script};
-pub use versions::is_moving_alias;
+pub use versions::{is_exact_rust, is_moving_alias};
 
 use domain::{Action, Outcome, StepSpec};
 
@@ -38,8 +38,8 @@ pub struct Setup {
     end: Option<StepObstacle>,
     /// The variables that have the job's token. They are empty while a snapshot is built.
     pub token_variables: Vec<String>,
-    /// The lock files that it needs, each with the index of its step.
-    pub lock_files: Vec<(usize, LockFile)>,
+    /// The lock files that it needs.
+    pub lock_files: Vec<LockFile>,
     scope: SetupScope,
 }
 
@@ -49,8 +49,17 @@ impl Setup {
     /// # Errors
     /// Says why the job has no set-up that can be reused.
     pub fn find(input: SequencerInput) -> Result<Self, NoSetup> {
+        Self::find_without(input, Vec::new())
+    }
+
+    /// The same for a commit that lacks these lock files.
+    ///
+    /// # Errors
+    /// Says why the job has no set-up that can be reused.
+    pub fn find_without(input: SequencerInput, missing_lock_files: Vec<LockFile>) -> Result<Self, NoSetup> {
         let spec = std::sync::Arc::clone(&input.spec);
         let mut scope = SetupScope::default();
+        scope.missing_lock_files = missing_lock_files;
         match spec.setup_steps.map(usize::from) {
             Some(0) => return Err(NoSetup::TurnedOff),
             Some(stated) if stated >= spec.steps.len() => return Err(NoSetup::OnlySetup),

@@ -53,6 +53,23 @@ impl<'a> Process<'a> {
         !self.is_shell && (installs || is_listed(PACKAGE_MANAGERS, self.tool))
     }
 
+    /// Returns whether it runs the build backend of a Python project, for pip, Poetry, PDM or uv's isolated builds.
+    #[must_use]
+    pub fn is_python_build(&self) -> bool {
+        self.tool == "_in_process"
+            || self.tool == "python" && self.path.contains("/builds-v")
+            || self.arguments.iter().any(|word| word.contains("<pip-setuptools-caller>"))
+    }
+
+    /// Returns whether it builds a wheel that is not editable, or compiles a source file.
+    #[must_use]
+    pub fn builds_code(&self) -> bool {
+        let has = |option: &str| self.arguments.iter().any(|word| word == option);
+        let calls_hook = self.arguments.iter().any(|word| word.contains("backend.build_wheel("));
+        let builds_wheel = self.is_python_build() && (has("build_wheel") || calls_hook);
+        builds_wheel || has("-c") && has("-o") || has("--crate-name")
+    }
+
     /// Returns whether it is one of the programs to which `parent` leaves its downloads.
     #[must_use]
     pub fn fetches_for(&self, parent: &Self) -> bool {

@@ -27,7 +27,9 @@ pub(crate) struct SetupScope {
     setup_action: Option<Vec<usize>>,
     /// That action, until its inputs are evaluated.
     unchecked_action: Option<SetupAction>,
-    pub(super) lock_files: Vec<(usize, LockFile)>,
+    pub(super) lock_files: Vec<LockFile>,
+    /// Those that the commit is known to lack.
+    pub(super) missing_lock_files: Vec<LockFile>,
     has_checkout: bool,
     has_order: bool,
 }
@@ -94,8 +96,14 @@ impl SetupScope {
         action.map_or(Ok(()), |action| action.check_fixed(variables))
     }
 
-    fn add_lock_files(&mut self, path: &[usize], script: &str) {
-        self.lock_files.extend(lock_files(script).into_iter().map(|file| (path[0], file)));
+    fn add_lock_files(&mut self, script: &str) -> Result<(), Obstacle> {
+        for (command, file) in lock_files(script) {
+            if self.missing_lock_files.contains(&file) {
+                return Err(Obstacle::Floating { command, advice: format!("commit {file}") });
+            }
+            self.lock_files.push(file);
+        }
+        Ok(())
     }
 
     fn check_kind(&self, step: &StepSpec) -> Result<(), Obstacle> {
@@ -149,13 +157,13 @@ impl SetupScope {
             _ if self.is_vouched_for() => true,
             StepWork::Run { argv, script, .. } if stops_at_failure(argv) => match setup_part(script) {
                 ScriptPart::Whole { installs } => {
-                    self.add_lock_files(path, script);
+                    self.add_lock_files(script)?;
                     installs
                 }
                 // The node restores a snapshot's files in a step of its own, which must come before the script.
                 ScriptPart::Head(split) if self.has_order => {
+                    self.add_lock_files(&split.head)?;
                     self.refuse(path, first_obstacle(script));
-                    self.add_lock_files(path, &split.head);
                     *script = split.head;
                     self.last_install = Some(path.to_vec());
                     self.is_split = true;

@@ -54,17 +54,17 @@ pub(super) fn first_obstacle(script: &str) -> Obstacle {
     statements.iter().find_map(|statement| effects(statement).err()).unwrap_or(Obstacle::Script)
 }
 
-/// Returns the lock files of the installs that surely run. Those under a condition are left to the trace.
-pub(super) fn lock_files(script: &str) -> Vec<LockFile> {
+/// Returns the installs that surely run, with their lock files. Those under a condition are left to the trace.
+pub(super) fn lock_files(script: &str) -> Vec<(String, LockFile)> {
     let (statements, _) = syntax::read(script);
     let mut found = Vec::new();
     let mut is_guarded = false;
     for statement in &statements {
         if let [command] = &statement.commands[..]
-            && let Some((_, Fixedness::Locked(file))) = fixedness(command, None)
+            && let Some((name, Fixedness::Locked(file))) = fixedness(command, None)
             && !is_guarded
         {
-            found.push(file);
+            found.push((name, file));
         }
         let asks = effects(statement).is_ok_and(|effects| effects.contains(&Effect::Asks));
         is_guarded = statement.guards_next && (is_guarded || asks);

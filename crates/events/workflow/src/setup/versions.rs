@@ -20,7 +20,8 @@ pub(super) fn is_digest(text: &str) -> bool {
 }
 
 /// A channel with a date is exact too.
-pub(super) fn is_exact_rust(toolchain: &str) -> bool {
+#[must_use]
+pub fn is_exact_rust(toolchain: &str) -> bool {
     let date: Vec<&str> = toolchain.split('-').skip(1).take(3).collect();
     is_exact(toolchain) || date.len() == 3 && date.iter().all(|number| is_number(number))
 }

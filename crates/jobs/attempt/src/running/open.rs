@@ -15,6 +15,7 @@ use crate::disk::stored;
 use crate::disk::watched::WatchedAttempt;
 use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
+use crate::inputs::listing::list_commit;
 use crate::inputs::{plan, rights, tokens, variables};
 use crate::job_files::JobFiles;
 use crate::machine::Machine;
@@ -23,6 +24,8 @@ use crate::steps::driver::StepDriver;
 use crate::steps::log_pump::LogPump;
 use crate::work::Task;
 use shortcuts::node_payoffs::AttemptPayoffs;
+
+const CANNOT_PREPARE: &str = "cannot prepare the job";
 
 impl RunningAttempt {
     pub(super) async fn open(
@@ -49,13 +52,8 @@ impl RunningAttempt {
             variables.await.map_err(|error| AttemptError::cannot_prepare(&directories.root, error))?;
         let engine = machine.containers().map(|containers| containers.engine());
         let network = Box::pin(AttemptNetwork::open(&node, &task, engine, &directories.root)).await?;
-        // An adopted machine must be stopped in order, which takes its inputs.
-        let tokens = tokio::select! {
-            biased;
-            tokens = tokens::obtain(&node, attempt, &directories.root) => tokens,
-            () = task.kill.cancelled(), if !task.adopted => return Err(AttemptError::Killed),
-            () = task.cancel.cancelled(), if !task.adopted => return Err(AttemptError::Cancelled),
-        };
+        let tokens =
+            unless_stopped(&task, Box::pin(tokens::obtain(&node, attempt, &directories.root))).await?;
         let tokens = tokens.map_err(|error| {
             AttemptError::node(with_context("cannot get the job's tokens and secrets", error))
         })?;
@@ -65,21 +63,10 @@ impl RunningAttempt {
             let node = Arc::clone(&node);
             let machine = Arc::clone(&machine);
             let slot = task.slot;
-            move || {
-                let inputs = JobInputs::read(&node, &*machine, attempt, slot, &variables, tokens)?;
-                let driver = StepDriver::new(inputs.sequencer_inputs());
-                let driver = if inputs.keep.is_some() { driver.keeping_init() } else { driver };
-                let driver = match inputs.setup.as_ref().ok().filter(|_| inputs.is_builder) {
-                    Some(setup) => {
-                        driver.recording(setup.sequencer(inputs.setup_inputs()), inputs.runtime_token())
-                    }
-                    None => driver,
-                };
-                Ok::<_, AttemptError>((driver, inputs))
-            }
+            move || JobInputs::read(&node, &*machine, attempt, slot, &variables, tokens)
         });
-        let (driver, inputs) =
-            read.await.map_err(|join| AttemptError::job(with_context("cannot prepare the job", join)))??;
+        let inputs = read.await.map_err(|join| AttemptError::job(with_context(CANNOT_PREPARE, join)))??;
+        let (driver, inputs) = Box::pin(create_driver(&node, &task, inputs)).await?;
         let shortcuts = rights::read(&node, &task, &inputs, secrets, &network.rules, payoffs);
         let audited = node.peer.audit_secrets(attempt, inputs.used_secrets.clone()).await;
         audited.map_err(AttemptError::node)?;
@@ -120,4 +107,41 @@ impl RunningAttempt {
             stopwatch,
         })
     }
+}
+
+/// An adopted machine must be stopped in order, which takes its inputs. So its attempt waits in any case.
+async fn unless_stopped<T>(task: &Task, work: impl Future<Output = T>) -> Result<T, AttemptError> {
+    tokio::select! {
+        biased;
+        result = work => Ok(result),
+        () = task.kill.cancelled(), if !task.adopted => Err(AttemptError::Killed),
+        () = task.cancel.cancelled(), if !task.adopted => Err(AttemptError::Cancelled),
+    }
+}
+
+/// Returns the inputs too. Those of a builder lose the steps that lack a lock file.
+async fn create_driver(
+    node: &NodeServices,
+    task: &Task,
+    mut inputs: JobInputs,
+) -> Result<(StepDriver, JobInputs), AttemptError> {
+    if inputs.is_builder && inputs.setup.as_ref().is_ok_and(|setup| !setup.lock_files.is_empty()) {
+        let listed = unless_stopped(task, Box::pin(list_commit(node, &inputs))).await?;
+        let (_, listing) = listed.map_err(AttemptError::job)?;
+        inputs.end_setup_at_missing_lock_file(&listing);
+        if let Err(why) = &inputs.setup {
+            return Err(AttemptError::job(why.clone()));
+        }
+    }
+
+    let create = spawn_blocking(move || {
+        let driver = StepDriver::new(inputs.sequencer_inputs());
+        let driver = if inputs.keep.is_some() { driver.keeping_init() } else { driver };
+        let driver = match inputs.setup.as_ref().ok().filter(|_| inputs.is_builder) {
+            Some(setup) => driver.recording(setup.sequencer(inputs.setup_inputs()), inputs.runtime_token()),
+            None => driver,
+        };
+        (driver, inputs)
+    });
+    create.await.map_err(|join| AttemptError::job(with_context(CANNOT_PREPARE, join)))
 }

@@ -80,7 +80,7 @@ impl PipLog {
             self.add_page(page);
         } else if let Some(requirement) = message.strip_prefix("Collecting ") {
             self.add_requirement(requirement)?;
-        } else if let Some(requirement) = message.strip_prefix("Obtaining ") {
+        } else if let Some(requirement) = editable_requirement(message) {
             self.add_url(requirement)?;
         } else if let Some(url) = cloned_branch(message) {
             return Err(Unprovable::DirectUrl(last_part(url)));
@@ -164,6 +164,11 @@ impl Project {
     fn needs_question(&self) -> bool {
         self.is_floating || self.has_open_search
     }
+}
+
+/// pip announces a wheel's metadata (PEP 658) with the same word. The request that follows is checked.
+fn editable_requirement(message: &str) -> Option<&str> {
+    message.strip_prefix("Obtaining ").filter(|rest| !rest.starts_with("dependency information "))
 }
 
 /// Returns the URL in `Cloning URL (to revision REVISION) to FOLDER`, unless the revision is a commit.

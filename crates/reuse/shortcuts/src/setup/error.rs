@@ -68,6 +68,13 @@ pub enum Obstacle {
     ChangesLockFile(PathBuf),
     #[error("{} asks for the newest release. To reuse it, name a version there", .0.display())]
     MovingVersion(PathBuf),
+    #[error("Corepack takes the newest package manager. To reuse it, set `packageManager` in package.json")]
+    NewestPackageManager,
+    #[error(
+        "{0} builds a package with tools that no lock file lists. To reuse the install, lock a release that has a \
+         wheel, or build the package in a later step"
+    )]
+    UnlockedBuild(String),
     #[error("npm has failed to install the optional package {0}")]
     LostOptionalPackage(String),
     #[error("it builds with {0}, and a job may run on another processor")]

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use git::Listing;
-use job_protocol::trace::Access;
+use job_protocol::trace::{ASKS_FOR_EVENT, Access};
 use workflow::setup::{Fixedness, LockFile, Process, names_run};
 
 use super::error::Obstacle;
@@ -19,6 +19,9 @@ const LOOKUP_PORTS: [u16; 3] = [53, 0, 65535];
 const NATIVE_OPTIONS: [&str; 4] = ["-march=native", "-mcpu=native", "target-cpu=native", "-xHost"];
 /// The files from which set-up actions take a version that may be an alias.
 const VERSION_FILES: [&str; 4] = [".nvmrc", ".node-version", ".go-version", ".tool-versions"];
+const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain", "rust-toolchain.toml"];
+/// These fetch the newest build tools that fit, whatever their lock file says. pip is asked about its own.
+const UNLOCKED_BUILDERS: [&str; 3] = ["uv", "poetry", "pdm"];
 
 /// What is known about a set-up beside its trace.
 pub struct Circumstances<'a> {
@@ -45,6 +48,10 @@ pub struct Evidence {
     pub npm_lock_files: BTreeSet<PathBuf>,
     /// These must name no moving alias.
     pub version_files: BTreeSet<PathBuf>,
+    /// rustup may have fetched the channels that these name, so they must be exact.
+    pub toolchain_files: BTreeSet<PathBuf>,
+    /// If Corepack has fetched pnpm or Yarn, one of these must name its version. None if nothing needs to.
+    pub package_files: Option<BTreeSet<PathBuf>>,
 }
 
 impl Evidence {
@@ -54,6 +61,10 @@ impl Evidence {
         for path in changed {
             if let Some(file) = self.lock_files.iter().find(|file| file.starts_with(path)) {
                 return Err(Obstacle::ChangesLockFile(file.clone()));
+            }
+            // Some releases of Corepack write the version that they have chosen into package.json.
+            if let Some(files) = &mut self.package_files {
+                files.remove(path);
             }
             if let Some(tracked) = &mut self.tracked {
                 tracked.add_access(Access::Read, path, listing)?;
@@ -79,10 +90,24 @@ pub fn examine(
         judge.check_processor(index)?;
         if !circumstances.is_stated {
             judge.add_fixing_files(index, &mut evidence)?;
+            evidence.toolchain_files.extend(judge.toolchain_files(index));
+            judge.check_build(index)?;
             evidence.resolvers.extend(judge.check_network(index)?);
         }
     }
+
+    if !circumstances.is_stated {
+        evidence.package_files = judge.package_files();
+    }
     Ok(evidence)
+}
+
+fn is_python_source(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| ending == "py")
+}
+
+fn is_in_folder(file: &Path, folder: &str) -> bool {
+    file.parent().is_some_and(|parent| parent.ends_with(folder))
 }
 
 /// Each list has an entry for each program.
@@ -140,6 +165,12 @@ impl<'a> Judge<'a> {
     fn add_accesses(&self, index: usize, evidence: &mut Evidence) -> Result<(), Obstacle> {
         let Circumstances { listing, is_stated, .. } = self.circumstances;
         let is_known = self.is_known(index);
+        // A backend asks whether each source is a file. But a project's own build script may use the size of its data.
+        let is_backend = self.processes[index].is_python_build();
+        let has_own_script = is_backend && self.read_files[index].iter().copied().any(is_python_source);
+        let ignores_size =
+            |path: &Path| is_known || is_backend && (!has_own_script || is_python_source(path));
+
         for (access, path) in &self.programs[index].accesses {
             match (access, &mut evidence.tracked) {
                 (Access::Event, _) => return Err(Obstacle::ReadsEvent),
@@ -149,7 +180,7 @@ impl<'a> Judge<'a> {
                 (Access::Searched, Some(tracked)) if !is_stated => {
                     tracked.add_search_of_known_action(listing)
                 }
-                (Access::Measured, Some(tracked)) if is_known => {
+                (Access::Measured, Some(tracked)) if ignores_size(path) => {
                     tracked.add_access(Access::Seen, path, listing)?
                 }
                 (_, Some(tracked)) => tracked.add_access(*access, path, listing)?,
@@ -165,10 +196,8 @@ impl<'a> Judge<'a> {
         let is_missing = |word: &str| {
             names_run(word) || self.circumstances.token_variables.iter().any(|name| name == word)
         };
-        let is_known = self.is_known(index);
-
         for (word, file) in &program.words {
-            if is_missing(word) && (!is_known || self.read_files[index].contains(file)) {
+            if is_missing(word) && self.may_use_words_of(index, file) {
                 return Err(Obstacle::NamesRun { file: file.to_path_buf(), variable: (*word).to_owned() });
             }
         }
@@ -181,6 +210,22 @@ impl<'a> Judge<'a> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Returns whether the variables that a file names may change what the program leaves.
+    fn may_use_words_of(&self, index: usize, file: &Path) -> bool {
+        if self.is_known(index) {
+            // Projects commit Yarn itself there.
+            return self.read_files[index].contains(file) && !is_in_folder(file, ".yarn/releases");
+        }
+        if !file.ends_with("ci-info/vendors.json") {
+            return true;
+        }
+
+        // Most users of that package, such as patch-package, only ask whether they run in CI.
+        let program = &self.programs[index];
+        program.words.iter().any(|(word, file)| *word == ASKS_FOR_EVENT && !is_in_folder(file, "ci-info"))
+            || program.argv.iter().any(|word| word.contains(ASKS_FOR_EVENT))
     }
 
     fn check_processor(&self, index: usize) -> Result<(), Obstacle> {
@@ -217,11 +262,50 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    /// Returns the package manager that must confirm what the program has fetched.
-    fn check_network(&self, index: usize) -> Result<Option<Resolver>, Obstacle> {
+    /// rustup fetches a missing toolchain in any command, also under the name `cargo`, before it starts the real one.
+    fn toolchain_files(&self, index: usize) -> Vec<PathBuf> {
+        if !self.uses_network(index) {
+            return Vec::new();
+        }
+
+        let read = self.programs[index].accesses.iter().filter(|(access, _)| *access == Access::Read);
+        let named = read.filter(|(_, path)| TOOLCHAIN_FILES.iter().any(|name| path.ends_with(name)));
+        named.map(|(_, path)| path.to_path_buf()).collect()
+    }
+
+    /// Returns None if a command has told Corepack which version to fetch.
+    fn package_files(&self) -> Option<BTreeSet<PathBuf>> {
+        let mut files = BTreeSet::new();
+        for (process, read) in self.processes.iter().zip(&self.read_files) {
+            if process.tool == "corepack" && process.fixedness() == Some(Fixedness::Fixed) {
+                return None;
+            }
+            if matches!(process.tool, "pnpm" | "yarn") {
+                files.extend(read.iter().filter(|path| path.ends_with("package.json")).map(PathBuf::from));
+            }
+        }
+        Some(files)
+    }
+
+    /// An editable install that compiles nothing only points to the sources, whichever backend has made it.
+    fn check_build(&self, index: usize) -> Result<(), Obstacle> {
+        let is_unlocked = self.installs[index]
+            .is_some_and(|install| UNLOCKED_BUILDERS.contains(&self.processes[install].tool));
+        if is_unlocked && self.processes[index].builds_code() {
+            return Err(Obstacle::UnlockedBuild(self.name(index)));
+        }
+        Ok(())
+    }
+
+    fn uses_network(&self, index: usize) -> bool {
         let is_outside =
             |peer: &SocketAddr| *peer != self.circumstances.services && !LOOKUP_PORTS.contains(&peer.port());
-        if self.is_of_action(index) || !self.programs[index].peers.iter().any(is_outside) {
+        self.programs[index].peers.iter().any(is_outside)
+    }
+
+    /// Returns the package manager that must confirm what the program has fetched.
+    fn check_network(&self, index: usize) -> Result<Option<Resolver>, Obstacle> {
+        if self.is_of_action(index) || !self.uses_network(index) {
             return Ok(None);
         }
 

@@ -1,16 +1,16 @@
 //! Checks what only the files of a set-up's workspace can show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 use safe_fs::Folder;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use workflow::setup::is_moving_alias;
+use workflow::setup::{is_exact_rust, is_moving_alias};
 
 use super::error::Obstacle;
 use super::evidence::Evidence;
@@ -18,6 +18,8 @@ use super::evidence::Evidence;
 const MAX_FILE_BYTES: u64 = 64 << 20;
 /// npm lists here what it has installed, in the format of a lock file.
 const INSTALLED_LIST: &str = "node_modules/.package-lock.json";
+/// Corepack writes this file when it has asked for the newest release. Up to 0.31, it asks even if it needs no answer.
+pub const COREPACK_DEFAULTS: &str = "lastKnownGood.json";
 
 /// Blocking.
 pub fn check(workspace: &Folder, evidence: &Evidence) -> Result<(), Obstacle> {
@@ -31,6 +33,12 @@ pub fn check(workspace: &Folder, evidence: &Evidence) -> Result<(), Obstacle> {
         }
     }
 
+    for file in &evidence.toolchain_files {
+        if !names_exact_toolchain(&read(workspace, file).unwrap_or_default()) {
+            return Err(Obstacle::MovingVersion(file.clone()));
+        }
+    }
+
     for file in &evidence.npm_lock_files {
         let wanted = read(workspace, file).unwrap_or_default();
         let installed = read(workspace, &file.with_file_name(INSTALLED_LIST)).unwrap_or_default();
@@ -39,6 +47,24 @@ pub fn check(workspace: &Folder, evidence: &Evidence) -> Result<(), Obstacle> {
         }
     }
     Ok(())
+}
+
+/// Call it if the set-up has added [`COREPACK_DEFAULTS`]. Blocking.
+pub fn check_corepack(workspace: &Folder, package_files: &BTreeSet<PathBuf>) -> Result<(), Obstacle> {
+    let mut texts = package_files.iter().filter_map(|file| read(workspace, file).ok());
+    if texts.any(|text| text.contains("\"packageManager\"")) {
+        Ok(())
+    } else {
+        Err(Obstacle::NewestPackageManager)
+    }
+}
+
+/// The text is that of `rust-toolchain.toml`, or only a channel.
+#[must_use]
+pub fn names_exact_toolchain(text: &str) -> bool {
+    let setting = text.lines().find_map(|line| line.trim_start().strip_prefix("channel"));
+    let channel = setting.and_then(|rest| rest.split(['"', '\'']).nth(1));
+    is_exact_rust(channel.unwrap_or_else(|| text.trim()))
 }
 
 fn read(workspace: &Folder, path: &Path) -> io::Result<String> {

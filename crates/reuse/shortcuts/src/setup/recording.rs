@@ -118,6 +118,12 @@ impl RecordedOrder {
         last_value(output, "cache-hit").is_some_and(|value| value == "false")
     }
 
+    /// Returns whether an action has looked in vain for this cache. It keeps the key in its state, to save the cache later.
+    pub fn has_missed_key(&self, key: &str) -> bool {
+        let [.., state] = &self.files;
+        self.has_missed_cache() && String::from_utf8_lossy(state).contains(key)
+    }
+
     pub fn output(&self, name: &str) -> Option<&str> {
         self.outputs.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }

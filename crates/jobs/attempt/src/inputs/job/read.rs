@@ -109,6 +109,28 @@ impl JobInputs {
         }
         Ok(())
     }
+
+    /// Ends the set-up before the first step whose lock file is not in the commit's `listing`.
+    pub fn end_setup_at_missing_lock_file(&mut self, listing: &git::Listing) {
+        let Ok(setup) = &self.setup else { return };
+        // The files of a submodule are not listed.
+        if listing.values().any(|(kind, _)| *kind == git::TrackedKind::Submodule) {
+            return;
+        }
+
+        let mut missing = setup.lock_files.clone();
+        missing.retain(|file| !listing.keys().any(|path| file.matches(path)));
+        if missing.is_empty() {
+            return;
+        }
+
+        self.setup = Setup::find_without(self.setup_inputs(), missing);
+        if self.is_builder
+            && let Ok(setup) = &self.setup
+        {
+            Arc::make_mut(&mut self.spec).steps.truncate(setup.steps);
+        }
+    }
 }
 
 impl<'a> Reader<'a> {

@@ -98,8 +98,14 @@ async fn build(
     if base_image != image_id(executor, running).await? {
         return Err(BuildError::ImageReplaced);
     }
+    let has_corepack_defaults =
+        changes.added.iter().any(|path| path.ends_with(left_files::COREPACK_DEFAULTS));
     let (files, layer_offset, changed) = pack(running, machine, index.unwrap_or_default(), changes).await?;
     evidence.add_changes(&changed, &listing)?;
+    if has_corepack_defaults && let Some(package_files) = evidence.package_files.take() {
+        let workspace = folders.workspace.clone();
+        blocking(move || Ok(left_files::check_corepack(&workspace, &package_files))).await??;
+    }
     let resolutions =
         resolve(machine, running, files, layer_offset, &base_image, &evidence.resolvers).await?;
     let caches = restored_caches(running).await?;

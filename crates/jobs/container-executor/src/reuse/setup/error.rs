@@ -3,7 +3,7 @@
 use std::io;
 
 use replication::IndexError;
-use workflow::setup::{LockFile, NoSetup};
+use workflow::setup::NoSetup;
 
 use super::resolutions::{Outdated, RecordError};
 use attempt::inputs::listing::ListingError;
@@ -34,8 +34,6 @@ pub(crate) enum NoSnapshot {
     Volumes,
     #[error("the job's id is too long")]
     IdTooLong,
-    #[error("step {} has no lock file. To reuse it, commit {file}", step + 1)]
-    NoLockFile { step: usize, file: LockFile },
     #[error(transparent)]
     Outdated(#[from] Outdated),
     #[error("there is no snapshot yet")]

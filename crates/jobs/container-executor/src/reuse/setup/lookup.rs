@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::JobView;
 use domain::{CacheEntry, JobId, Material, MaterialKind, RepoId, RunId, SnapshotKey, Timestamp};
-use git::{Listing, TrackedKind};
+use git::Listing;
 use job_context::contexts;
 use storage::caches::CacheAccess;
 use tokio::sync::OnceCell;
@@ -14,7 +14,8 @@ use traced::blocking;
 use workflow::setup::Setup;
 
 use super::error::{NoSnapshot, SnapshotError};
-use super::{files, resolutions};
+use super::files;
+use super::resolutions::{self, Outdated};
 use crate::ContainerExecutor;
 use crate::machine::ContainerMachine;
 use attempt::attempt_state::RunningAttempt;
@@ -71,12 +72,14 @@ pub(crate) async fn image_id(
     Ok(engine.image_id(&running.inputs.image).await?)
 }
 
-/// Tries the snapshots from the nearest ref and newest on. A miss says what differs from the first.
+/// Tries the snapshots from the nearest ref and newest on. A miss says what differs from the first. `listing` is that of
+/// the job's commit, if the caller has it.
 pub(super) async fn find(
     machine: &ContainerMachine,
     running: &RunningAttempt,
     state: &JobView,
     setup: &Setup,
+    listing: Option<(String, Listing)>,
 ) -> Result<Hit, NoSnapshot> {
     let executor = &*machine.executor;
     let job = running.task.attempt.job;
@@ -85,18 +88,28 @@ pub(super) async fn find(
     let own = snapshot_key(state, job).map(SnapshotKey::job);
     entries.retain(|entry| entry.snapshot_key().map(SnapshotKey::job) == own);
     let image_id = image_id(executor, running).await?;
-    let lookup =
-        Lookup { machine, running, state, access: &access, setup, image_id, listing: OnceCell::new() };
-    lookup.check_lock_files().await?;
+    let listing = OnceCell::new_with(listing);
+    let lookup = Lookup { machine, running, state, access: &access, setup, image_id, listing };
 
     let mut first_miss = None;
+    // Each question to pip and apt takes a container, and an older snapshot has older packages.
+    let mut outdated_at = None;
     for entry in entries.iter().filter(|entry| entry.version == CacheEntry::SNAPSHOT_MANIFEST) {
+        if outdated_at.is_some_and(|at: Timestamp| entry.created_at <= at) {
+            continue;
+        }
+
         let is_its_files =
             |files: &&&CacheEntry| files.key == entry.key && files.version == CacheEntry::SNAPSHOT_FILES;
-        match lookup.try_snapshot(entry, entries.iter().find(is_its_files).copied()).await {
+        let why = match lookup.try_snapshot(entry, entries.iter().find(is_its_files).copied()).await {
             Ok(hit) => return Ok(hit),
-            Err(why) => first_miss = first_miss.or(Some(why)),
+            Err(why @ NoSnapshot::Outdated(Outdated::Unknown(_))) => return Err(why),
+            Err(why) => why,
+        };
+        if matches!(why, NoSnapshot::Outdated(_)) {
+            outdated_at = Some(entry.created_at);
         }
+        first_miss = first_miss.or(Some(why));
     }
     Err(first_miss.unwrap_or(NoSnapshot::NotBuilt))
 }
@@ -147,6 +160,7 @@ impl Lookup<'_> {
             .filter(|files| files.blob() == manifest.files)
             .zip(entry.snapshot_key())
             .ok_or(NoSnapshot::Unusable(SnapshotError::FilesGone))?;
+        self.check_missed_caches(&manifest, key.builder)?;
         let is_aged = age >= node.options.snapshot_lifetime / 2;
         let created_at = entry.created_at;
         let fresh_image = self.check_resolutions(&manifest).await?;
@@ -177,18 +191,13 @@ impl Lookup<'_> {
         Ok(Hit { builder: key.builder, manifest, image, created_at, is_aged })
     }
 
-    /// Fails if no snapshot of this commit could be stored, so that none is built.
-    async fn check_lock_files(&self) -> Result<(), NoSnapshot> {
-        let RunningAttempt { node, inputs, .. } = self.running;
-        for &(step, file) in &self.setup.lock_files {
-            let (_, listing) = self.listing.get_or_try_init(|| list_commit(node, inputs)).await?;
-            // The files of a submodule are not listed.
-            if !listing.iter().any(|(path, (kind, _))| file.matches(path) || *kind == TrackedKind::Submodule)
-            {
-                return Err(NoSnapshot::NoLockFile { step, file });
-            }
-        }
-        Ok(())
+    /// An action that has found no cache for the snapshot would restore one that was saved since.
+    fn check_missed_caches(&self, manifest: &Manifest, builder: RunId) -> Result<(), Difference> {
+        let restorable = self.access.restorable(self.state);
+        // Ids sort by time.
+        let mut newer = restorable.iter().filter(|entry| RunId::from_parts(entry.created_at, 0) > builder);
+        let was_missed = |key: &str| manifest.recording.orders.iter().any(|order| order.has_missed_key(key));
+        if newer.any(|entry| was_missed(&entry.key)) { Err(Difference::Cache) } else { Ok(()) }
     }
 
     /// A cache that somebody has removed must not live on in a snapshot.

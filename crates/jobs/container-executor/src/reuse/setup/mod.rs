@@ -11,11 +11,13 @@ use std::time::Duration;
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use attempt::inputs::job::JobInputs;
+use attempt::inputs::listing::list_commit;
 use attempt::steps::replay::{ReplayEntry, SetupDecision};
 use cluster_state::JobView;
 use cluster_state::options::REUSE_SETUP;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{AttemptDetails, JobId, Phase, Reuse, RunId, SetupReport, TrustLevel};
+use git::Listing;
 use job_context::contexts;
 use shortcuts::node_payoffs::phase_millis;
 use shortcuts::setup::manifest::Manifest;
@@ -63,6 +65,25 @@ impl<'a> Snapshot<'a> {
         Ok(setup)
     }
 
+    /// Ends the set-up before an install whose lock file the commit lacks. Returns the commit's listing, if that was read.
+    async fn check_lock_files(&mut self) -> Result<Option<(String, Listing)>, Miss<NoSnapshot>> {
+        if self.setup().map_err(Miss::Unfit)?.lock_files.is_empty() {
+            return Ok(None);
+        }
+
+        let read = Box::pin(list_commit(&self.running.node, &self.running.inputs));
+        let read = self
+            .running
+            .unless_ended(tokio::time::timeout(LOOKUP_TIMEOUT, read))
+            .await
+            .map_err(Miss::Fatal)?;
+        let listed = read.map_err(|_| Miss::Unfit(NoSnapshot::TimedOut))?;
+        let (commit, listing) = listed.map_err(|error| Miss::Unfit(NoSnapshot::Listing(error)))?;
+
+        self.running.inputs.end_setup_at_missing_lock_file(&listing);
+        Ok(Some((commit, listing)))
+    }
+
     /// Describes the install at which the set-up ends, because nothing fixes it.
     fn floating_install(&self) -> Option<String> {
         Some(self.running.inputs.setup.as_ref().ok()?.floating_install()?.to_string())
@@ -95,9 +116,11 @@ impl Shortcut for Snapshot<'_> {
 
     /// A snapshot needs no stamp, because its manifest lists the rights with which it was built.
     async fn find(&mut self, _: &Stamp) -> Result<Hit, Miss<NoSnapshot>> {
+        let listing = self.check_lock_files().await?;
         let setup = self.setup().map_err(Miss::Unfit)?;
         let state = self.running.node.replica.view();
-        let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, find(self.machine, self.running, &state, setup));
+        let lookup =
+            tokio::time::timeout(LOOKUP_TIMEOUT, find(self.machine, self.running, &state, setup, listing));
         let found = self.running.unless_ended(lookup).await.map_err(Miss::Fatal)?;
         found.unwrap_or(Err(NoSnapshot::TimedOut)).map_err(Miss::Unfit)
     }
@@ -124,7 +147,6 @@ impl Shortcut for Snapshot<'_> {
         let job = self.running.task.attempt.job;
         let (why, builder) = match (self.setup(), &miss) {
             (Err(obstacle), _) => (obstacle.to_string(), None),
-            (Ok(_), Miss::Unfit(NoSnapshot::NoLockFile { .. })) => (miss.to_string(), None),
             (Ok(_), Miss::Denied(Denial::FreshRerun)) => (miss.to_string(), builder_id(&state, job)),
             (Ok(_), Miss::Denied(Denial::CacheMode) | Miss::Unfit(_)) => {
                 plan_next_snapshot(self.running, &state, &miss)
@@ -180,12 +202,11 @@ async fn check_builder(machine: &ContainerMachine, running: &RunningAttempt) -> 
     // The job that has asked could not use an earlier snapshot, or was rerun to replace it.
     let asked_at = origin.and_then(|origin| state.jobs().get(&origin)).map(|origin| origin.placed_at);
     let Ok(setup) = &running.inputs.setup else { return Ok(()) };
-    let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, find(machine, running, &state, setup));
+    let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, find(machine, running, &state, setup, None));
     match running.unless_ended(lookup).await? {
         Ok(Ok(hit)) if !hit.is_aged && asked_at.is_none_or(|at| at < hit.created_at) => {
             Err(AttemptError::AlreadyWarm)
         }
-        Ok(Err(miss @ NoSnapshot::NoLockFile { .. })) => Err(AttemptError::job(miss)),
         _ => Ok(()),
     }
 }
