@@ -68,7 +68,7 @@ fn install_names_its_lock_file_behind_any_interpreter() {
         ("/usr/bin/node /opt/pnpm/bin/pnpm.cjs i --frozen-lockfile", "pnpm-lock.yaml"),
         ("node pnpm.cjs recursive install", "pnpm-lock.yaml"),
         ("node .yarn/releases/yarn-4.1.0.cjs", "yarn.lock"),
-        ("/root/.local/bin/uv sync --locked --group dev", "uv.lock"),
+        ("/opt/uv/bin/uv sync --locked --group dev", "uv.lock"),
         ("python3.12 -W ignore -m poetry install", "poetry.lock"),
         ("ruby3.1 /usr/bin/bundle3.1 install --jobs 4", "Gemfile.lock"),
         ("php -d memory_limit=-1 composer.phar install", "composer.lock"),

@@ -83,7 +83,7 @@ fn download_that_no_index_explains_is_refused() {
 fn hashes_commits_redirects_and_local_projects_are_fixed() {
     let commit = "0123456789".repeat(4);
     let more = format!(
-        r#"Obtaining file:///work/app
+        r#"Obtaining file:///srv/app
 Collecting git+https://git.example/other@{commit}
   Cloning https://git.example/other (to revision {commit}) to /tmp/pip
 Collecting third@ https://files.example/third.zip#sha256=00

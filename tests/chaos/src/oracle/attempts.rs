@@ -226,8 +226,10 @@ mod tests {
     fn end_that_a_stopped_engine_has_not_reported_is_read_from_the_output() {
         let mut sample = Sample::new();
         let run = sample.accepted("k", Kind::Short);
+        let ended = sample.container(&run, 0, 1).ended.expect("it ended");
+        sample.attempt(&run, 0, 1).finished_at = ended / MILLI;
         let container = sample.container(&run, 0, 1);
-        container.ended = container.ended.map(|at| at + 2 * SECOND);
+        container.ended = Some(ended + 150 * MILLI);
         container.exit = None;
         container.cut_off = true;
         assert_eq!(found(&sample), [Invariant::OverIsOver]);
