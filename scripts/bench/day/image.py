@@ -5,6 +5,7 @@ The full runner image takes many minutes to build, and the jobs use little of it
 
 import hashlib
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 
 from harness.processes import run
@@ -48,7 +49,7 @@ def build_image(tools: Path) -> None:
         return
     if not run("docker", "images", "--quiet", BASE):
         run(INSTALLER.parents[2] / "base-image.sh", "runner-small")
-    given = {
+    given: dict[str, str | Path] = {
         "install": INSTALLER,
         "go": run(find_program("go"), "env", "GOROOT"),
         "java": copy_installation("javac", tools / "java"),
@@ -58,11 +59,17 @@ def build_image(tools: Path) -> None:
         "rustup": find_program("rustup"),
         "rust": run("rustc", "--print", "sysroot"),
     }
+    install_into(BASE, given, IMAGE)
+
+
+def install_into(base: str, given: Mapping[str, str | Path], image: str, *changes: str) -> None:
+    """Runs the file `install` in a container that has all of `given` in /given, and keeps the result as `image`."""
     mounts = [f"--volume={path}:/given/{name}:ro" for name, path in given.items()]
-    container = run("docker", "create", "--user=root", *mounts, BASE, "nice", "-n", "19", "/given/install")
+    container = run("docker", "create", "--user=root", *mounts, base, "nice", "-n", "19", "/given/install")
+    options = [f"--change={change}" for change in ["USER runner", 'CMD ["/bin/bash"]', *changes]]
     try:
         run("docker", "start", "--attach", container)
-        run("docker", "commit", "--change=USER runner", '--change=CMD ["/bin/bash"]', container, IMAGE)
+        run("docker", "commit", *options, container, image)
     finally:
         run("docker", "rm", "--force", container)
 

@@ -45,25 +45,25 @@ def settle() -> None:
 
 
 class BenchNode(Node):
-    def __init__(self, binary: Path, directory: Path) -> None:
-        super().__init__(binary, directory / "node", first_port=PORT)
+    def __init__(self, binary: Path, directory: Path, port: int = PORT) -> None:
+        super().__init__(binary, directory / "node", first_port=port)
         self.directory = self.home.parent
-        self.forge = self.enter_context(Forge(self.directory / "git", port=FORGE_PORT))
+        self.forge = self.enter_context(Forge(self.directory / "git", port=port + 3))
         # Otherwise `troupe init` would save its login among the user's own.
         self.variables = os.environ | {"XDG_CONFIG_HOME": str(self.directory / "config")}
 
 
 @contextmanager
 def started(
-    binary: Path, directory: Path, image: str, settings: Settings | None = None, uses_init: bool = False
+    binary: Path, directory: Path, image: str, settings: Settings | None = None, uses_init: bool = False, port: int = PORT
 ) -> Iterator[BenchNode]:
     """Empties `directory`, which afterwards keeps the logs. With `uses_init`, `troupe init` chooses the node's size."""
     os.environ.setdefault("TROUPE_WAIT_SECONDS", "900")
     shutil.rmtree(directory, ignore_errors=True)
-    with BenchNode(binary, directory) as node:
+    with BenchNode(binary, directory, port) as node:
         if not uses_init:
             node.settings |= {"node.slots": 8, "node.labels": ["linux"], "node.cpu_millis": 8000, "runner.disk_low_mib": 1}
-        node.settings |= {"runner.default_image": image, "actions.source": GIT_URL, **(settings or {})}
+        node.settings |= {"runner.default_image": image, "actions.source": node.forge.url, **(settings or {})}
         for folder in (node.data, node.forge.folder):
             node.callback(shutil.rmtree, folder, ignore_errors=True)
         if node.settings.get("runner.executor") != "fake":
