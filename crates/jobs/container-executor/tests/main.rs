@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
 
+mod compilers;
 mod container_files;
 mod container_step;
 mod forwards;

@@ -1,6 +1,6 @@
-//! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
+//! Chooses the compilers that a job's init connects to the build cache (docs/reference/reuse.md).
 
-mod own_downloads;
+pub mod own_downloads;
 
 use std::convert::Infallible;
 
@@ -16,7 +16,7 @@ use self::own_downloads::AUTOMATIC_NPM_CACHE;
 use super::driver::{Miss, Shortcut};
 
 /// Each tool with the words by which a job shows that it caches it in its own way. Bazel's sandbox breaks ccache.
-const COMPILERS: [(&str, &[&str]); 11] = [
+pub const COMPILERS: [(&str, &[&str]); 11] = [
     ("go", &["gocache", "go-build"]),
     ("cargo", &["sccache", "rustc_wrapper"]),
     ("cc", &["ccache", "bazel"]),
@@ -86,11 +86,11 @@ fn choose(spec: &JobSpec, event: &Event) -> String {
 }
 
 /// The value of a variable in `env` is on the line after its name.
-fn searchable(texts: &[&str]) -> String {
+pub fn searchable(texts: &[&str]) -> String {
     texts.join("\n").to_ascii_lowercase().replace(['"', '\''], "")
 }
 
-fn tools_left_by(text: &str) -> Vec<&'static str> {
+pub fn tools_left_by(text: &str) -> Vec<&'static str> {
     let created = own_downloads::created_by(text);
     let is_mentioned = |word: &&str| text.contains(word);
     let left =
@@ -116,28 +116,4 @@ fn with_directories(
         (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tool_is_left_alone_if_the_job_is_offline_or_creates_its_folder() {
-        let cases: [(&[&str], &[&str]); 6] = [
-            (&["GOPROXY", "off"], &["go-downloads"]),
-            (&["export GOPROXY='off'"], &["go-downloads"]),
-            (&["cd app && mkdir ~/.npm", "bash"], &["npm-downloads"]),
-            (&["ln -s /mnt \"$HOME/.cache\""], &["go", "pip-downloads"]),
-            (&["mkdir -p ~/.cache"], &[]),
-            (&["mkdir .npm; mv tool ~; mv tool ~/.cargo/bin"], &[]),
-        ];
-
-        for (texts, expected) in cases {
-            let left = tools_left_by(&searchable(texts));
-            let alone: Vec<&str> =
-                COMPILERS.iter().map(|(name, _)| *name).filter(|name| !left.contains(name)).collect();
-            assert_eq!(alone, expected, "{texts:?}");
-        }
-    }
 }

@@ -4,7 +4,7 @@
 //! job's container, or in [`EngineReuse`] if it goes into the job's Docker engine.
 
 pub(crate) mod action_images;
-mod compilers;
+pub mod compilers;
 mod driver;
 mod engine;
 pub mod layers;

@@ -7,15 +7,15 @@ use std::path::Path;
 use domain::{Action, BuiltinAction};
 
 const NPM: &str = "npm-downloads";
-const PNPM: &str = "pnpm-downloads";
-const PIP: &str = "pip-downloads";
+pub const PNPM: &str = "pnpm-downloads";
+pub const PIP: &str = "pip-downloads";
 const MAVEN: &str = "maven-downloads";
 const GRADLE: &str = "gradle-downloads";
 /// Tells the init that `setup-node` caches npm's directory if `package.json` names a package manager.
-pub(super) const AUTOMATIC_NPM_CACHE: &str = "automatic-npm-cache";
+pub const AUTOMATIC_NPM_CACHE: &str = "automatic-npm-cache";
 
 /// Each tool with its directory in the home, and the variables that move it.
-const DIRECTORIES: [(&str, &str, &[&str]); 8] = [
+pub const DIRECTORIES: [(&str, &str, &[&str]); 8] = [
     ("go", ".cache/go-build", &["xdg_cache_home"]),
     ("cargo-downloads", ".cargo/registry", &["cargo_home"]),
     ("go-downloads", "go/pkg/mod", &["gomodcache", "gopath"]),
@@ -74,7 +74,7 @@ fn input<'a>(inputs: &'a [(String, String)], name: &str) -> &'a str {
 }
 
 /// A directory that the job moves may be in any of its caches.
-fn tools_of_cache(paths: &str, text: &str) -> Vec<&'static str> {
+pub fn tools_of_cache(paths: &str, text: &str) -> Vec<&'static str> {
     let is_mentioned = |name: &&str| text.contains(name);
     let moved = DIRECTORIES.iter().filter(|(_, _, variables)| variables.iter().any(is_mentioned));
     let mut tools: Vec<_> = moved.map(|(tool, ..)| *tool).collect();
@@ -111,7 +111,7 @@ fn tools_at(folder: &str) -> Vec<&'static str> {
     DIRECTORIES.iter().filter(|(_, own, _)| overlaps(own)).map(|(tool, ..)| *tool).collect()
 }
 
-fn tools_of_action(repository: &str, git_ref: &str, inputs: &[(String, String)]) -> Vec<&'static str> {
+pub fn tools_of_action(repository: &str, git_ref: &str, inputs: &[(String, String)]) -> Vec<&'static str> {
     let name = repository.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
     let cache = input(inputs, "cache");
     let is_computed = cache.contains("${{");
@@ -133,35 +133,4 @@ fn tools_of_action(repository: &str, git_ref: &str, inputs: &[(String, String)])
 fn automatic_caches(git_ref: &str) -> Vec<&'static str> {
     let major = git_ref.strip_prefix('v').and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     if major > Some(5) { vec![AUTOMATIC_NPM_CACHE] } else { vec![AUTOMATIC_NPM_CACHE, PNPM] }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cache_covers_the_directories_that_may_be_in_it() {
-        assert_eq!(tools_of_cache("~/.cache/**", ""), ["go", PIP]);
-        assert_eq!(tools_of_cache("/home/runner/.cargo\n~/go", ""), ["cargo-downloads", "go-downloads"]);
-        assert_eq!(tools_of_cache("own", "cargo_home=own"), ["cargo-downloads"]);
-
-        for all in ["~", "${{ steps.find.outputs.folder }}"] {
-            assert_eq!(tools_of_cache(all, "").len(), DIRECTORIES.len(), "{all}");
-        }
-        for none in ["~/.cache/browsers", "build/${{ matrix.os }}", "${{ github.workspace }}/out"] {
-            assert!(tools_of_cache(none, "").is_empty(), "{none}");
-        }
-    }
-
-    #[test]
-    fn automatic_cache_of_setup_node_is_recognized() {
-        let tools = |git_ref: &str, value: &str| {
-            let inputs = [("package-manager-cache".to_owned(), value.to_owned())];
-            tools_of_action("actions/setup-node", git_ref, &inputs)
-        };
-
-        assert_eq!(tools("v6.1.0", "true"), [AUTOMATIC_NPM_CACHE]);
-        assert_eq!(tools("v5", "true"), [AUTOMATIC_NPM_CACHE, PNPM]);
-        assert!(tools("v6", "false").is_empty());
-    }
 }

@@ -49,8 +49,6 @@ pub(crate) fn container_facts(machine: &ContainerMachine, running: &RunningAttem
     let mut facts = Facts::default();
     let options = &inputs.containers.extras.options;
     let default_user = executor.engine.preparing().and_then(|engine| engine.default_user());
-    // No snapshot of an earlier release has this fact. Those of 0.6 have a link or a mount point at `/workspace`.
-    facts.add("the layout of the container", &running.directories.has_second_paths());
     facts.add("the image", &image_id);
     facts.add("the architecture", &std::env::consts::ARCH);
     facts.add("the user", &options.user.as_deref().or(default_user));
