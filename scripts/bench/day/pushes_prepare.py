@@ -9,6 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 
 import image
+import yaml
 from harness.processes import run
 from prepare import WORKFLOWS, create_borrowing, git, publish_action
 from workflows import parse, render
@@ -36,6 +37,13 @@ class Prepared:
     @property
     def name(self) -> str:
         return self.repository.partition("/")[2]
+
+
+class UsualStyle(yaml.SafeDumper):
+    """Indents lists, because some projects lint their workflows."""
+
+    def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
+        super().increase_indent(flow, False)
 
 
 def parse_line(line: str) -> Listed:
@@ -80,7 +88,8 @@ def cut_workflow(text: str, listed: Listed, publish_once: Callable[[str], str]) 
         # Neither Troupe nor act runs the published checkout.
         if not step.get("uses", "./").startswith(("./", "actions/checkout@")):
             step["uses"] = publish_once(step["uses"])
-    return render(workflow | {"on": "push", "jobs": {listed.job: job}})
+    cut = yaml.dump(workflow | {"on": "push", "jobs": {listed.job: job}}, Dumper=UsualStyle, sort_keys=False)
+    return cut.replace("'on': push", "on: push", 1)
 
 
 def copy_commits(folder: Path, originals: list[str], listed: Listed, publish_once: Callable[[str], str]) -> list[str]:
