@@ -12,7 +12,7 @@ import image
 import yaml
 from harness.processes import run
 from prepare import WORKFLOWS, create_borrowing, git, publish_action
-from workflows import parse, render
+from workflows import parse
 
 INSTALLER = Path(__file__).resolve().with_name("install-more-tools.sh")
 IMAGE = "troupe/bench-pushes:" + hashlib.sha256(image.IMAGE.encode() + INSTALLER.read_bytes()).hexdigest()[:12]
@@ -64,14 +64,18 @@ def build_image(tools: Path) -> None:
 
 
 def publish(clones: Path, directory: Path, uses: str) -> str:
-    """setup-uv would ask GitHub for the newest release, so the image's release becomes its default."""
+    """setup-uv would ask GitHub for the newest release, so it is told the image's.
+
+    A default in action.yml would not do, because Troupe would then take the step as fixed.
+    """
     published = publish_action(clones, directory, uses)
     name, _, tag = published.partition("@")
     if name == "astral-sh/setup-uv":
         files = directory / "unpacked" / published
-        action = parse((files / "action.yml").read_text())
-        action["inputs"]["version"]["default"] = run("docker", "run", "--rm", "--network=none", IMAGE, "ls", "/opt/hostedtoolcache/uv")
-        (files / "action.yml").write_text(render(action))
+        version = run("docker", "run", "--rm", "--network=none", IMAGE, "ls", "/opt/hostedtoolcache/uv")
+        line = f'process.env.INPUT_VERSION ||= "{version}";\n'
+        main = files / parse((files / "action.yml").read_text())["runs"]["main"]
+        main.write_text(line + main.read_text().removeprefix(line))
         git(files, "commit", "--quiet", "--all", "--amend", "--no-edit")
         git(files, "tag", "--force", tag)
     return published
