@@ -104,7 +104,7 @@ class ActSide:
         with log.open("w") as output:
             done = subprocess.run(self.command, cwd=self.checkout, env=variables, stdout=output, stderr=output, check=False)
         seconds = time.monotonic() - began
-        reuse = "a cache" if "Cache restored from key" in log.read_text(errors="replace") else ""
+        reuse = "a cache" if "Cache restored successfully" in log.read_text(errors="replace") else ""
         return Push(seconds, "failed" if done.returncode else "succeeded", reuse)
 
     def remove_files(self) -> None:
