@@ -355,8 +355,8 @@ async fn go_is_warm_on_a_branch_that_misses_its_own_cache() {
 #[tokio::test(flavor = "multi_thread")]
 async fn step_that_turns_the_caches_off_does_not_see_gos_directory() {
     // A job that names the variable gets no directory, so the name is put together.
-    let steps = "      - run: echo first $(go env GO''CACHE)
-      - { run: echo second $(go env GO''CACHE), env: { TROUPE_COMPILER_CACHES: false } }";
+    let steps = "      - run: echo first $(go env GO$(echo CACHE))
+      - { run: echo second $(go env GO$(echo CACHE)), env: { TROUPE_COMPILER_CACHES: false } }";
     let project = Project::checked_out(steps, &[("go.mod", "module a")]).await;
     let ended = project.push("succeeded").await;
     let [first, second] =

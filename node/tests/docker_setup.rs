@@ -510,7 +510,10 @@ jobs:
 
     project.set_workflow(&workflow.replace("INSTALL", "yarn"));
     let unlocked = project.push().await;
-    assert_eq!(setup(&unlocked)["why"], "step 2 has no lock file. To reuse it, commit yarn.lock");
+    assert_eq!(
+        setup(&unlocked)["why"],
+        "step 2 runs `yarn`, which nothing fixes. To reuse it, commit yarn.lock"
+    );
     assert!(setup(&unlocked)["builder"].is_null());
 
     // The index runs in the job's own container. Loopback counts, because a proxy may listen there.

@@ -175,7 +175,10 @@ async fn kept_downloads_come_back() {
       - run: test $GITHUB_RUN_NUMBER != 1 || { mkdir -p $tops/a; echo 1 >$tops/a/1; echo 7 >$tops/a/7; }";
     let env = "CARGO_HOME: /tmp/cargo, tops: /tmp/cargo/registry/cache, CHANGES: yes";
     let project = Project::reusing(&workflow(env, steps), |_| {}).await;
-    project.commit("Cargo.lock", "1");
+    // Only files with the checksums of the lock file are kept.
+    let one = "4355a46b19d348dc2f57c046f8ef63d4538ebb936000f3c9ee954a27460dd865";
+    let seven = "10159baf262b43a92d95db59dae1f72c645127301661e0a3ce4e38b295a97c58";
+    project.commit("Cargo.lock", &format!("checksum = \"{one}\"\nchecksum = \"{seven}\"\n"));
 
     let first = project.push().await;
     assert_lent(&project, &first, "directory").await;

@@ -31,7 +31,8 @@ pub fn compiled() -> AttemptDetails {
 /// A branch names the run that is to build its own snapshot.
 fn missed_with_builder(builder: u128) -> AttemptDetails {
     let mut used = missed("none");
-    used.setup.as_mut().unwrap().reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(builder)) };
+    let setup = used.setup.as_mut().expect("a miss has a set-up");
+    setup.reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(builder)) };
     used
 }
 

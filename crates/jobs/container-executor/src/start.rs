@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use containers::sidecar::Volume;
 use containers::{ContainerId, ContainerSpec, Mount};
 use domain::Phase;
 use futures::FutureExt;
@@ -197,6 +198,17 @@ fn may_use_warm(running: &RunningAttempt, spec: &ContainerSpec) -> bool {
     }
     // Warm containers wait in the unrestricted network.
     if network.is_restricted() {
+        return false;
+    }
+    // A container for the next job would keep this attempt's own volumes from being removed.
+    let own_volumes = Volume::prefix_within(spec.attempt);
+    if spec
+        .extras
+        .volumes
+        .iter()
+        .flat_map(|volume| &volume.name)
+        .any(|(_, name)| name.starts_with(&own_volumes))
+    {
         return false;
     }
     // These attempts build a snapshot of a job's set-up, or repeat a job to compare its artifacts.

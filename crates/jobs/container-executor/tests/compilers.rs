@@ -3,7 +3,8 @@
 use container_executor::reuse::compilers::own_downloads::{
     AUTOMATIC_NPM_CACHE, DIRECTORIES, PIP, PNPM, tools_of_action, tools_of_cache,
 };
-use container_executor::reuse::compilers::{COMPILERS, searchable, tools_left_by};
+use container_executor::reuse::compilers::{COMPILERS, searchable, steps_with_files, tools_left_by};
+use domain::{Action, ActionHook, BuiltinAction, Program, Runtime, StepSpec};
 
 #[test]
 fn tool_is_left_alone_if_the_job_is_offline_or_creates_its_folder() {
@@ -48,4 +49,29 @@ fn automatic_cache_of_setup_node_is_recognized() {
     assert_eq!(tools("v6.1.0", "true"), [AUTOMATIC_NPM_CACHE]);
     assert_eq!(tools("v5", "true"), [AUTOMATIC_NPM_CACHE, PNPM]);
     assert!(tools("v6", "false").is_empty());
+}
+
+#[test]
+fn actions_before_the_checkout_have_no_files() {
+    let no_hook = || ActionHook { program: String::new(), condition: String::new() };
+    let program = Program {
+        source: None,
+        path: String::new(),
+        inputs: Vec::new(),
+        runtime: Runtime::Node { version: 24 },
+        pre: no_hook(),
+        main: "main.js".to_owned(),
+        post: no_hook(),
+    };
+    let action = Action::Program(Box::new(program));
+    let checkout = Action::Native { what: BuiltinAction::Checkout, with: Vec::new(), version: 4.into() };
+    let script = StepSpec::default().action;
+    let count = |actions: &[&Action]| {
+        let step = |action: &&Action| StepSpec { action: (*action).clone(), ..StepSpec::default() };
+        steps_with_files(&actions.iter().map(step).collect::<Vec<_>>()).len()
+    };
+
+    assert_eq!(count(&[&action, &checkout, &script]), 2);
+    assert_eq!(count(&[&checkout, &action, &script]), 3);
+    assert_eq!(count(&[&script, &action, &checkout]), 3);
 }

@@ -7,18 +7,17 @@ use shortcuts::resolutions::pip_log::PipLog;
 use shortcuts::resolutions::{Change, Unprovable};
 
 const PAGE: &str = "https://index.example/simple/lib/";
-const SEARCH: &str = r#"1 location(s) to search for versions of lib:
+const SEARCH: &str = "1 location(s) to search for versions of lib:
 * https://index.example/simple/lib/
-Looking up "https://index.example/simple/lib/" in the cache
-https://index.example:443 "GET /simple/lib/ HTTP/1.1" 200 278
+Getting page https://index.example/simple/lib/
   Found link https://files.example/lib-0.9.tar.gz#sha256=00 (from https://index.example/simple/lib/), version: 0.9
   Found link https://files.example/lib-1.0%2Bcpu-py3-none-any.whl (from https://index.example/simple/lib/) (requires-python:>=3), version: 1.0+cpu
   Skipping link: none of the wheel's tags (cp27-none-win32) are compatible: https://files.example/lib-0.9-cp27-none-win32.whl (from https://index.example/simple/lib/)
-"#;
-const DOWNLOAD: &str = r#"  Obtaining dependency information for lib from https://files.example/lib-1.0%2Bcpu-py3-none-any.whl.metadata
-  https://files.example:443 "GET /lib-1.0%2Bcpu-py3-none-any.whl.metadata HTTP/1.1" 200 60
-  https://files.example:443 "GET /lib-1.0%2Bcpu-py3-none-any.whl HTTP/1.1" 200 607
-"#;
+";
+const DOWNLOAD: &str = "  Obtaining dependency information for lib from https://files.example/lib-1.0%2Bcpu-py3-none-any.whl.metadata
+  Downloading https://files.example/lib-1.0%2Bcpu-py3-none-any.whl.metadata (60 bytes)
+Using cached lib-1.0%2Bcpu-py3-none-any.whl (11 kB)
+";
 const OLD_FILES: &str = "offered\tlib-0.9.tar.gz\ta\noffered\tlib-0.9-cp27-none-win32.whl\tb\n";
 const NEW_FILE: &str = "offered\tlib-1.0+cpu-py3-none-any.whl\tc\n";
 
@@ -66,8 +65,8 @@ fn download_that_no_index_explains_is_refused() {
         ("Obtaining other from git+https://git.example/other#egg=other", direct("other")),
         ("  Cloning https://git.example/lib (to revision main) to /tmp/pip", direct("lib")),
         (
-            r#"https://files.example:443 "GET /constraints.txt HTTP/1.1" 200 9"#,
-            Unprovable::UnlistedDownload("constraints.txt".to_owned()),
+            "Downloading https://files.example/lib-2.0-py3-none-any.whl (9 kB)",
+            Unprovable::UnlistedDownload("lib-2.0-py3-none-any.whl".to_owned()),
         ),
         ("Skipping link: Upload time 2027 not prior to 2026: x", Unprovable::ChoosesByAge),
     ] {
@@ -80,15 +79,15 @@ fn download_that_no_index_explains_is_refused() {
 }
 
 #[test]
-fn hashes_commits_redirects_and_local_projects_are_fixed() {
+fn hashes_commits_and_local_projects_are_fixed() {
     let commit = "0123456789".repeat(4);
     let more = format!(
-        r#"Obtaining file:///srv/app
+        "Obtaining file:///srv/app
 Collecting git+https://git.example/other@{commit}
   Cloning https://git.example/other (to revision {commit}) to /tmp/pip
 Collecting third@ https://files.example/third.zip#sha256=00
-https://files.example:443 "GET /third.zip HTTP/1.1" 302 0
-https://storage.example:443 "GET /blob?signature=1 HTTP/1.1" 200 9"#
+  Downloading https://files.example/third.zip
+  Using cached third-1.0-py3-none-any.whl"
     );
     assert_eq!(parse(&(install("lib==1.0") + &more)).unwrap().floating_pages(), [""; 0]);
 }

@@ -68,6 +68,7 @@ fn repository_may_be_searched_but_not_read() {
     let add = |access, path: &str| inputs().add_access(access, Path::new(path), &listing(BEFORE));
     assert_eq!(add(Access::Seen, "app/.git"), Ok(()));
     assert_eq!(add(Access::Read, "app/.git/HEAD"), Err(Obstacle::ReadsGit(".git/HEAD".into())));
+    assert_eq!(add(Access::Read, "app/.git/hooks/pre-commit"), Ok(()));
     assert_eq!(add(Access::Listed, "app/.git/refs"), Ok(()));
 }
 

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use attempt::inputs::job::JobInputs;
-use domain::{AttemptDetails, Event, JobSpec, Phase, StepSpec, TrustLevel};
+use domain::{Action, AttemptDetails, BuiltinAction, Event, JobSpec, Phase, StepSpec, TrustLevel};
 use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use shortcuts::node_payoffs::phase_millis;
 use shortcuts::{Basis, Denial, Gauge, Stamp, Terms, Usage};
@@ -105,7 +105,7 @@ fn with_directories(
     text: &str,
     event: &Event,
 ) -> Vec<&'static str> {
-    let mut own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
+    let mut own = Vec::from_iter(steps_with_files(steps).iter().flat_map(|step| step.action.cached_tools()));
     own.extend(steps.iter().flat_map(|step| own_downloads::cached_by(&step.action, text)));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
         ("go", true) if event.is_proposal() => vec!["go-additions", "go-fallback"],
@@ -116,4 +116,13 @@ fn with_directories(
         (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
+}
+
+/// Leaves out the actions that come before the checkout. `setup-go` finds no file for its key there, so it saves no cache.
+pub fn steps_with_files(steps: &[StepSpec]) -> &[StepSpec] {
+    let first_other = steps.iter().position(|step| !matches!(step.action, Action::Program(_))).unwrap_or(0);
+    match steps.get(first_other).map(|step| &step.action) {
+        Some(Action::Native { what: BuiltinAction::Checkout, .. }) => &steps[first_other..],
+        _ => steps,
+    }
 }

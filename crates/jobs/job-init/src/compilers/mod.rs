@@ -1,4 +1,4 @@
-//! Connects the compilers of a script to the build cache (docs/reference/caches.md). A tool for which the job has
+//! Connects the compilers of a script to the build cache (docs/reference/reuse.md). A tool for which the job has
 //! settings of its own is left alone.
 
 mod archive;

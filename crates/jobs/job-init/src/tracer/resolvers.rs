@@ -9,6 +9,11 @@ use job_protocol::resolver_logs::{APT_FILE, APT_PROGRAMS, AptCall, PIP_FILE};
 
 /// The programs through which anything downloads from apt's sources.
 const APT_METHODS: &str = "/usr/lib/apt/methods";
+/// These give pip a list of requirements or constraints.
+const LIST_OPTIONS: [&str; 3] = ["requirement", "constraint", "build-constraint"];
+const LIST_VARIABLES: [&str; 3] = ["PIP_REQUIREMENT", "PIP_CONSTRAINT", "PIP_BUILD_CONSTRAINT"];
+/// Lists can include each other.
+const MAX_LIST_DEPTH: u8 = 8;
 
 /// Returns the variables that make each pip of a step log what it resolves. A step's own `PIP_LOG` stays.
 pub(super) fn pip_variables(control: &Path) -> io::Result<Vec<(&'static str, PathBuf)>> {
@@ -22,12 +27,56 @@ pub(super) fn pip_variables(control: &Path) -> io::Result<Vec<(&'static str, Pat
     Ok(vec![("PIP_LOG", log), ("PIP_DISABLE_PIP_VERSION_CHECK", "1".into())])
 }
 
-/// Returns whether a process of pip writes to the node's log. sudo drops the variable, and some options override it.
+/// Returns whether the node's log shows all that a process of pip fetches. sudo drops the variable, some options override
+/// it, and pip does not log that it fetches a list of requirements or constraints.
 pub(super) fn writes_pip_log(control: &Path, pid: i32) -> bool {
     let variable = format!("PIP_LOG={}", control.join(PIP_FILE).display());
     let is_overriding =
         |word: &String| ["--isolated", "--log", "--local-log"].iter().any(|o| word.starts_with(o));
-    read_words(pid, "environ").contains(&variable) && !read_words(pid, "cmdline").iter().any(is_overriding)
+    let variables = read_words(pid, "environ");
+    let mut words = read_words(pid, "cmdline");
+    if !variables.contains(&variable) || words.iter().any(is_overriding) {
+        return false;
+    }
+
+    if !words.iter().any(|word| word == "install") {
+        return true;
+    }
+    for (name, value) in variables.iter().filter_map(|variable| variable.split_once('=')) {
+        if LIST_VARIABLES.contains(&name) {
+            words.extend(value.split_whitespace().map(|list| format!("--constraint={list}")));
+        }
+    }
+    !may_fetch_list(Path::new(&format!("/proc/{pid}/cwd")), &words, MAX_LIST_DEPTH)
+}
+
+/// `words` are pip's arguments, or those of a list of requirements in `folder`.
+fn may_fetch_list(folder: &Path, words: &[String], depth: u8) -> bool {
+    let is_remote = |list: &str| {
+        if depth == 0 || list.contains("://") || list.contains("${") {
+            return true;
+        }
+        let path = folder.join(list);
+        let text =
+            String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).replace(['\0', '"', '\''], "");
+        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let inner: Vec<_> = lines.flat_map(str::split_whitespace).map(str::to_owned).collect();
+        may_fetch_list(path.parent().unwrap_or(folder), &inner, depth - 1)
+    };
+    (0..words.len()).filter_map(|at| named_list(&words[at], words.get(at + 1))).any(is_remote)
+}
+
+/// Returns the value of `word` if it is an option that names a list of requirements or constraints.
+fn named_list<'a>(word: &'a str, next: Option<&'a String>) -> Option<&'a str> {
+    let joined = match word.strip_prefix("--") {
+        Some(long) => {
+            let (name, value) = long.split_once('=').unwrap_or((long, ""));
+            LIST_OPTIONS.contains(&name).then_some(value)?
+        }
+        // Short options can be joined, as in `-Ur`.
+        None => word.strip_prefix('-')?.trim_start_matches(['U', 'I', 'q', 'v']).strip_prefix(['r', 'c'])?,
+    };
+    if joined.is_empty() { next.map(String::as_str) } else { Some(joined) }
 }
 
 /// Call when a process has become another program.
@@ -81,4 +130,34 @@ fn parent_of(pid: i32) -> Option<i32> {
 fn read_words(pid: i32, file: &str) -> Vec<String> {
     let bytes = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
     String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_of_requirements_on_a_server_is_found_at_any_depth() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("lists")).unwrap();
+        for (name, text) in [
+            ("lists/plain", "# -c https://a.example/old\n--index-url https://a.example\nlib==1.0"),
+            ("lists/outer", "-r plain\n-r inner"),
+            ("lists/inner", "--constraint https://a.example/pins"),
+            ("lists/loop", "-r loop"),
+        ] {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+        let fetches = |line: &str| {
+            let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            may_fetch_list(folder.path(), &words, MAX_LIST_DEPTH)
+        };
+
+        assert!(!fetches("install -r lists/plain -i https://a.example"));
+        for line in
+            ["-c https://a.example/pins", "-Urlists/outer", "--requirement=lists/inner", "-r lists/loop"]
+        {
+            assert!(fetches(line), "{line}");
+        }
+    }
 }

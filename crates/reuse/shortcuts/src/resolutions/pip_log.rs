@@ -1,15 +1,13 @@
 //! Reads the log that pip writes to `PIP_LOG`. All pips of a set-up share it, also those of tox and of isolated builds.
 //!
-//! pip promises no format. So each request in the log must be explained by its other lines, and a log that is not
-//! understood leads to no snapshot.
+//! pip promises no format. So each download in the log must be explained by its other lines, and a log that is not
+//! understood leads to no snapshot. The lines about HTTP requests are of no use, because only some options turn them on.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use percent_encoding::percent_decode_str;
 
 use super::Unprovable;
-
-const REDIRECTS: [&str; 5] = ["301", "302", "303", "307", "308"];
 
 #[derive(Debug, Default)]
 pub struct PipLog {
@@ -19,15 +17,14 @@ pub struct PipLog {
     pub(super) listed: HashSet<String>,
     /// Those of them that pip could have installed.
     pub(super) candidates: BTreeSet<String>,
-    /// The last parts of the paths that pip has requested.
+    /// The names of the files that pip has downloaded, or taken from its cache of downloads.
     pub(super) requested: HashSet<String>,
     /// Whether pip has knowingly chosen a yanked file.
     pub(super) has_chosen_yanked: bool,
-    /// The last parts of the paths of pages, of URLs with a hash, and of the targets of redirects.
+    /// The last parts of the paths of pages, and of URLs with a hash or a commit.
     explained: HashSet<String>,
     /// The project whose pages the next lines name.
     searching: String,
-    is_redirected: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +45,7 @@ impl PipLog {
             log.add_message(message.trim())?;
         }
 
-        if log.requested.is_empty() {
+        if log.explained.is_empty() {
             return Err(Unprovable::NoPipLog);
         }
         let needs_login = |project: &Project| project.pages.iter().any(|page| page.contains("****@"));
@@ -84,11 +81,8 @@ impl PipLog {
             self.add_url(requirement)?;
         } else if let Some(url) = cloned_branch(message) {
             return Err(Unprovable::DirectUrl(last_part(url)));
-        } else if let Some(url) = cached_url(message) {
-            self.add_request(url)?;
-        } else if let Some((path, status)) = request(message) {
-            self.add_request(path)?;
-            self.is_redirected = REDIRECTS.contains(&status);
+        } else if let Some(file) = downloaded_file(message) {
+            self.add_download(file)?;
         } else if message.starts_with("Skipping link: Upload time ") {
             return Err(Unprovable::ChoosesByAge);
         } else if let Some(url) = link(message) {
@@ -146,12 +140,9 @@ impl PipLog {
         Ok(())
     }
 
-    fn add_request(&mut self, path: &str) -> Result<(), Unprovable> {
+    fn add_download(&mut self, path: &str) -> Result<(), Unprovable> {
         let part = last_part(path);
         let name = part.strip_suffix(".metadata").unwrap_or(&part).to_owned();
-        if self.is_redirected {
-            self.explained.insert(name.clone());
-        }
         if !self.explained.contains(&name) && !self.listed.contains(&name) {
             return Err(Unprovable::UnlistedDownload(name));
         }
@@ -166,7 +157,7 @@ impl Project {
     }
 }
 
-/// pip announces a wheel's metadata (PEP 658) with the same word. The request that follows is checked.
+/// pip announces a wheel's metadata (PEP 658) with the same word. The download that follows is checked.
 fn editable_requirement(message: &str) -> Option<&str> {
     message.strip_prefix("Obtaining ").filter(|rest| !rest.starts_with("dependency information "))
 }
@@ -182,16 +173,12 @@ fn is_commit(revision: &str) -> bool {
     revision.len() == 40 && revision.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns the URL in `Looking up "URL" in the cache`. No request follows if the cache has a fresh copy.
-fn cached_url(message: &str) -> Option<&str> {
-    message.strip_prefix("Looking up \"")?.strip_suffix("\" in the cache")
-}
-
-/// Returns the path and the status in `https://HOST "GET PATH HTTP/1.1" STATUS SIZE`.
-fn request(message: &str) -> Option<(&str, &str)> {
-    let (_, rest) = message.split_once(" \"GET ").filter(|(host, _)| is_remote(host))?;
-    let mut words = rest.split(' ');
-    words.next().zip(words.nth(1))
+/// Returns the name or URL in `Downloading FILE (SIZE)` or `Using cached FILE (SIZE)`. Without a size, the latter names a
+/// wheel that pip has built from a listed file.
+fn downloaded_file(message: &str) -> Option<&str> {
+    let cached =
+        message.strip_prefix("Using cached ").filter(|rest| rest.ends_with("B)") || rest.ends_with("bytes)"));
+    message.strip_prefix("Downloading ").or(cached)?.split(' ').next()
 }
 
 /// Returns the URL in `... URL (from PAGE) ...`.

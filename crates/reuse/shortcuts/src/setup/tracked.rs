@@ -63,7 +63,9 @@ impl TrackedInputs {
         };
         // A search for `**/name` lists `.git` too. Git itself always opens a file there.
         if path.starts_with(".git") {
-            return if access == Access::Read { Err(Obstacle::ReadsGit(path.to_owned())) } else { Ok(()) };
+            // The hooks are the same for every commit, and the trace does not tell writing from reading.
+            let is_read = access == Access::Read && !path.starts_with(".git/hooks");
+            return if is_read { Err(Obstacle::ReadsGit(path.to_owned())) } else { Ok(()) };
         }
         // Nothing below a path that the commit lacks can be tracked, and a submodule has one id for all its files.
         let mut from_top = Vec::from_iter(path.ancestors()).into_iter().rev().skip(1);
