@@ -189,6 +189,8 @@ capabilities! {
         EmptyVolumes,
         /// Hidden work runs only set-ups, and gives way to every other job. Forks get warm-ups with their own rights.
         HiddenWork,
+        /// A run whose deployment was rejected can tell of that and of its ref's recovery in one entry.
+        RecoveryAfterRejection,
     }
 }
 

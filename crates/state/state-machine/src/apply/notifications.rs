@@ -164,7 +164,12 @@ impl ApplyContext<'_> {
         let is_open = self.state.runs.get(&run).is_some_and(|run| run.outcome.is_none());
         let is_early = is_open && message.outcome.is_failure();
         for rule in rules {
-            let id = NotificationId { rule, index: self.fence.0, run, is_early: is_early.into() };
+            let mut id = NotificationId { rule, index: self.fence.0, run, is_early: is_early.into() };
+            // The recovery must not replace the failure. Their run has ended, so the next entry tells nothing of it.
+            let has_failure = self.state.notifications.get(&id).is_some_and(|one| one.outcome.is_failure());
+            if has_failure && !message.outcome.is_failure() && self.has(Capability::RecoveryAfterRejection) {
+                id.index += 1;
+            }
             self.enqueue(id, Arc::clone(&message));
         }
     }
