@@ -40,7 +40,7 @@ pub(super) async fn lend(machine: &ContainerMachine, tree: Tree, place: TreePlac
     let spare = prepare(machine, recipe, tool).await?;
     let directory = spare.directory.clone();
     let passage = machine.passage().await;
-    let modified = place.modified.map(|tv_sec| Timespec { tv_sec, tv_nsec: 0 });
+    let modified = place.modified.map(|tv_sec| Timespec { tv_sec, tv_nsec: place.modified_nanos.into() });
     let moved = blocking(move || {
         let inventory = Inventory::take(&directory, Changes { owner: Some(owner), modified }, None)?;
         Ok((inventory, safe_fs::merge_tree(&directory, draft.as_fd(), passage.as_deref())?))

@@ -53,8 +53,8 @@ fn create_draft(destination: &Path) -> io::Result<(PathBuf, PathBuf)> {
 fn describe(tree: Tree<'_>, draft: &Path, destination: &Path) -> Option<String> {
     let mut request = match tree {
         Tree::Directory(object, modified) => {
-            let seconds = modified.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
-            json!({ "object": object, "modified": seconds })
+            let time = modified.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+            json!({ "object": object, "modified": time.as_secs(), "modified_nanos": time.subsec_nanos() })
         }
         Tree::Tool(tool) => json!({ "tool": tool.to_str()? }),
     };

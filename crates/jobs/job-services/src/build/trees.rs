@@ -36,6 +36,9 @@ pub struct TreePlace {
     pub destination: PathBuf,
     /// The time for all of its files, in seconds since 1970.
     pub modified: Option<i64>,
+    /// The rest of that time. Without it, files that pnpm links into the workspace could be older than the checkout.
+    #[serde(default)]
+    pub modified_nanos: u32,
 }
 
 #[derive(Deserialize)]
