@@ -172,10 +172,10 @@ jobs:
     assert_push(&project, None, "app-1.0 lib-1.0").await;
 
     registry.set_wheels("lib", "", &[("0.9", ""), ("1.0", ""), ("1.1", "")]);
-    assert_push(&project, Some("lib 1.1 has been released; pin it in a lock file"), "app-1.0 lib-1.1").await;
+    assert_push(&project, Some("lib 1.1 has been released; pin it with `==`"), "app-1.0 lib-1.1").await;
 
     registry.set_wheels("lib", "", &[("0.9", ""), ("1.0", "data-yanked=''")]);
-    let why = "lib 1.0 has been withdrawn; pin another version in a lock file";
+    let why = "lib 1.0 has been withdrawn; pin another version with `==`";
     assert_push(&project, Some(why), "app-1.0 lib-0.9").await;
     drop(registry);
     project.stop().await;

@@ -230,6 +230,12 @@ async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
         "{why}"
     );
     assert!(setup(&again)["builder"].is_null() && team.node.store().state().caches.is_empty());
+
+    project.commit("more", "true");
+    project.commit("package-lock.json", "mended");
+    team.commit_at("refs/heads/case-0", "");
+    let mended = team.push("refs/heads/case-0").await;
+    project.builder(&mended).await.is("branch", "succeeded");
     project.stop().await;
 }
 
@@ -512,7 +518,7 @@ jobs:
     let unlocked = project.push().await;
     assert_eq!(
         setup(&unlocked)["why"],
-        "step 2 runs `yarn`, which nothing fixes. To reuse it, commit yarn.lock"
+        "step 2 runs `yarn`, whose versions can change. To reuse it, commit yarn.lock"
     );
     assert!(setup(&unlocked)["builder"].is_null());
 

@@ -93,14 +93,14 @@ fn set_up_ends_before_what_floats_and_says_what_would_fix_it() {
         (
             "",
             &after("{run: npm i tool}"),
-            "after step 2; step 3 runs `npm i`, which nothing fixes. To reuse it, list",
+            "after step 2; step 3 runs `npm i`, whose versions can change. To reuse it, list",
         ),
         (
             "",
             "{run: 'npm ci; cargo install tool'}, {run: make}",
             "within step 2, which then runs `cargo install`",
         ),
-        ("", "{run: rustup update}, {run: make}", "step 2 runs `rustup update`, which nothing fixes"),
+        ("", "{run: rustup update}, {run: make}", "step 2 runs `rustup update`, whose versions can change"),
         ("", &after("{uses: actions/setup-node@v4, with: {node-version: 20}}"), "after step 3; step 4"),
         (
             "",
@@ -120,7 +120,7 @@ fn set_up_ends_before_what_floats_and_says_what_would_fix_it() {
 
 #[test]
 fn set_up_ends_before_the_step_whose_lock_file_is_missing() {
-    let advice = "runs `npm install`, which nothing fixes. To reuse it, commit package-lock.json";
+    let advice = "runs `npm install`, whose versions can change. To reuse it, commit package-lock.json";
     for (steps, start) in [
         ("{run: apt-get install jq}, {run: npm install}, {run: make}", "ends after step 2; step 3"),
         ("{run: apt-get install jq}, {run: npm install && make}", "ends after step 2; step 3"),

@@ -88,7 +88,7 @@ fn only_fixed_installs_and_their_fetchers_may_use_the_network() {
             ("NPM; run sh -c x; run git clone; peer 10.0.0.1:443", "`git clone` (started by `npm ci`) uses"),
             (
                 "NPM; run sh -c x; run node /bin/npm i -g a; peer 10.0.0.1:443",
-                "nothing fixes what `npm i` fetches",
+                "what `npm i` fetches can change",
             ),
             ("run /bin/sh /bin/npm ci; peer 10.0.0.1:80", "`npm ci` uses the network"),
             (

@@ -8,7 +8,7 @@ pub enum NoSetup {
     #[error("all steps of the job are set-up, so running them is its purpose")]
     OnlySetup,
     /// `end` is the step at which the set-up was found to end. None if `x-troupe.setup` states the end.
-    #[error("the set-up installs nothing{}", end.as_ref().map(|end| format!(": {end}")).unwrap_or_default())]
+    #[error("the set-up installs nothing{}", end.as_ref().map(explain_end).unwrap_or_default())]
     InstallsNothing { end: Option<StepObstacle> },
     #[error(transparent)]
     Step(StepObstacle),
@@ -16,6 +16,15 @@ pub enum NoSetup {
     Variable { name: String, obstacle: Obstacle },
     #[error("the job's container {0}")]
     Container(Obstacle),
+}
+
+fn explain_end(end: &StepObstacle) -> String {
+    match end.obstacle {
+        Obstacle::Script | Obstacle::UnknownAction => {
+            format!(": {end}. If that step only installs, name it in x-troupe.setup")
+        }
+        _ => format!(": {end}"),
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +46,7 @@ impl StepObstacle {
 pub enum Obstacle {
     #[error("runs a command that may test or publish")]
     Script,
-    #[error("runs `{command}`, which nothing fixes. To reuse it, {advice}")]
+    #[error("runs `{command}`, whose versions can change. To reuse it, {advice}")]
     Floating { command: String, advice: String },
     #[error("uses an action that is not a known set-up action")]
     UnknownAction,

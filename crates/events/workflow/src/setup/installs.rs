@@ -47,7 +47,8 @@ impl std::fmt::Display for LockFile {
 pub(super) const USE_IMAGE: &str = "put these packages into the job's image";
 const NAME_VERSION: &str = "name an exact version, such as 1.2.3";
 const NAME_RELEASE: &str = "download a release whose address has an exact version";
-pub(super) const RUNS_INSTALLER: &str = "download a release of an exact version, or use a set-up action";
+pub(super) const RUNS_INSTALLER: &str =
+    "download the release itself instead of an installer, or use a set-up action";
 
 /// With one of these, a package manager for Node.js may depart from its lock file and leave no sign of that.
 const LOCK_BYPASSES: &str = "--no-save --save=false --no-package-lock --package-lock=false --no-shrinkwrap --no-lockfile \
@@ -91,10 +92,8 @@ fn has_exact_version(package: &str) -> bool {
 }
 
 /// These packages bundle their dependencies.
-fn is_exact_package_manager(package: &str) -> bool {
-    package
-        .split_once('@')
-        .is_some_and(|(name, version)| is_listed("npm pnpm yarn corepack", name) && is_exact(version))
+fn is_package_manager(package: &str) -> bool {
+    is_listed("npm pnpm yarn corepack", package.split('@').next().unwrap_or(package))
 }
 
 fn is_exact_requirement(requirement: &str) -> bool {
@@ -133,6 +132,8 @@ impl Call<'_> {
             _ => ("bun.lock bun.lockb", "list the packages in bun.lock, and use --frozen-lockfile"),
         };
         let follows_lock = !self.has(LOCK_BYPASSES) && !self.has("-g --global");
+        let advice =
+            if self.has(LOCK_BYPASSES) { "leave out the option that ignores the lock file" } else { advice };
         // Corepack fetches these two when they first run. The files that it leaves show whether package.json has decided.
         let is_of_corepack = matches!(program, "pnpm" | "yarn");
         let operands = match self.operands[..] {
@@ -149,9 +150,12 @@ impl Call<'_> {
             [] if program == "yarn" => locked_if(follows_lock, names, advice),
             ["install", ..] if program == "yarn" => locked_if(follows_lock, names, advice),
             ["install" | "i"] => locked_if(follows_lock, names, advice),
-            ["install" | "i" | "add", ref packages @ ..] => {
-                fixed_if(self.has("-g --global") && all(packages, is_exact_package_manager), advice)
+            ["install" | "i" | "add", ref packages @ ..]
+                if self.has("-g --global") && all(packages, is_package_manager) =>
+            {
+                fixed_if(all(packages, has_exact_version), "name an exact version, as in pnpm@9.1.0")
             }
+            ["install" | "i" | "add", ..] => Floating(advice),
             ["global" | "update" | "upgrade" | "up" | "dlx", ..] => Floating(advice),
             ["playwright", ..] | ["exec", "playwright" | "cypress", ..] => self.for_browser_launcher(),
             _ => return None,
@@ -193,7 +197,7 @@ impl Call<'_> {
         const ADVICE: &str =
             "list the packages in uv.lock and run `uv sync --locked`, or use --require-hashes";
         Some(match self.operands[..] {
-            ["sync", ..] => locked_if(!self.has(UPGRADES), "uv.lock", ADVICE),
+            ["sync", ..] => locked_if(!self.has(UPGRADES), "uv.lock", "leave out the option that upgrades"),
             ["run", "playwright", ..] => self.floating_browser().unwrap_or(Locked(LockFile("uv.lock"))),
             ["venv", ..] => fixed_if(!self.has("--seed"), "leave out --seed"),
             // Each release of uv has its own list of Python's builds.
@@ -202,7 +206,7 @@ impl Call<'_> {
                 let is_closed = self.has("--no-deps") && all(packages, is_exact_requirement);
                 fixed_if(self.has("--require-hashes") || is_closed, ADVICE)
             }
-            ["tool", "install", ..] => Floating(ADVICE),
+            ["tool", "install", ..] => Floating("list the tool in uv.lock, and run `uv sync --locked`"),
             _ => return None,
         })
     }
@@ -263,7 +267,7 @@ impl Call<'_> {
                     false => Locked(LockFile("go.mod")),
                 }
             }
-            ["get", ..] => Floating(ADVICE),
+            ["get", ..] => Floating("list the modules in go.mod, and run `go mod download`"),
             _ => return None,
         })
     }
@@ -290,7 +294,10 @@ impl Call<'_> {
             ("gem", ["install", gems @ ..]) => {
                 let is_closed = self.has("--ignore-dependencies") || gems == ["bundler"];
                 let has_version = self.value("-v --version").is_some_and(is_exact);
-                fixed_if(is_closed && has_version, "list the gems in Gemfile.lock, and run `bundle install`")
+                match is_closed {
+                    true => fixed_if(has_version, "name an exact --version"),
+                    false => Floating("list the gems in Gemfile.lock, and run `bundle install`"),
+                }
             }
             ("bundle" | "gem", ["update", ..]) => Floating("commit Gemfile.lock, and run `bundle install`"),
             ("composer", ["install", ..]) => Locked(LockFile("composer.lock")),

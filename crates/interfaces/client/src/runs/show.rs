@@ -91,7 +91,7 @@ fn print_times(run: &RunView, all_parts: bool) -> Result<(), Failure> {
         let builder = match (setup.reuse.as_str(), &setup.builder) {
             ("hit", Some(run)) => format!(" Run {run} built the snapshot."),
             (_, Some(run)) => format!(" Run {run} is for the next snapshot."),
-            ("off", None) => " `troupe repo add NAME --reuse-setup true` turns reuse on.".to_owned(),
+            ("off", None) => " `troupe repo edit NAME --reuse-setup true` turns reuse on.".to_owned(),
             _ => String::new(),
         };
         let sentence = setup.describe(|number| format!("run #{number}"));

@@ -94,7 +94,7 @@ impl RunPage<'_> {
             } @else if setup.reuse == "off" && setup.millis >= MIN_HINT_MILLIS {
                 p.padded.muted {
                     "An administrator can turn reuse on: "
-                    code { "troupe repo add " (self.view.repo.as_deref().unwrap_or_default()) " --reuse-setup true" }
+                    code { "troupe repo edit " (self.view.repo.as_deref().unwrap_or_default()) " --reuse-setup true" }
                 }
             }
         }

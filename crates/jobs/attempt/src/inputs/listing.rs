@@ -39,6 +39,16 @@ pub(crate) async fn list_changes(
     node.mirrors.changed_paths(repo, base, &commit).await.map(Some).map_err(ListingError::Git)
 }
 
+/// Lists the files in which the event's own commit differs from `earlier`.
+pub async fn list_changes_since(
+    node: &NodeServices,
+    inputs: &JobInputs,
+    earlier: &str,
+) -> Result<Vec<String>, ListingError> {
+    let (repo, commit) = fetch_commit(node, inputs, None).await?;
+    node.mirrors.changed_paths(repo, earlier, &commit).await.map_err(ListingError::Git)
+}
+
 async fn fetch_commit(
     node: &NodeServices,
     inputs: &JobInputs,

@@ -35,7 +35,7 @@ pub enum Unprovable {
     DirectUrl(String),
     #[error("pip downloads {0}, which no index lists; add it to the repository")]
     UnlistedDownload(String),
-    #[error("pip needs a login to look for {0}; pin it in a lock file")]
+    #[error("pip needs a login to look for {0}; pin it with `==`")]
     Login(String),
     #[error("pip chooses releases by their age; pin them in a lock file")]
     ChoosesByAge,
@@ -48,11 +48,11 @@ pub enum Unprovable {
 /// Why an install would give another result now. A release is a name and a version.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Change {
-    #[error("{0} has been released; pin it in a lock file")]
+    #[error("{0} has been released; pin it with `==`")]
     Released(String),
-    #[error("{0} has been withdrawn; pin another version in a lock file")]
+    #[error("{0} has been withdrawn; pin another version with `==`")]
     Withdrawn(String),
-    #[error("the files of {0} have changed; pin it in a lock file")]
+    #[error("the files of {0} have changed; pin it with `==`")]
     Replaced(String),
     #[error("apt would now install {0}; put it into the job's image")]
     AptAdds(String),

@@ -57,10 +57,10 @@ pub enum Obstacle {
     )]
     ArgumentNamesRun { program: String, variable: String },
     #[error(
-        "{0} uses the network, and nothing fixes what it gets. To reuse the install, move that to a later step"
+        "{0} uses the network, and what it gets can change. To reuse the install, move that to a later step"
     )]
     UsesNetwork(String),
-    #[error("nothing fixes what {program} fetches. To reuse it, {advice}")]
+    #[error("what {program} fetches can change. To reuse it, {advice}")]
     Floats { program: String, advice: &'static str },
     #[error("{program} follows no tracked lock file. To reuse it, commit {file}")]
     LacksLockFile { program: String, file: LockFile },

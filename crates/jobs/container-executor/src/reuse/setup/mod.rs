@@ -6,12 +6,13 @@ pub(crate) mod files;
 mod lookup;
 mod resolutions;
 
+use std::path::Path;
 use std::time::Duration;
 
 use attempt::attempt_state::RunningAttempt;
 use attempt::error::AttemptError;
 use attempt::inputs::job::JobInputs;
-use attempt::inputs::listing::list_commit;
+use attempt::inputs::listing::{list_changes_since, list_commit};
 use attempt::steps::replay::{ReplayEntry, SetupDecision};
 use cluster_state::JobView;
 use cluster_state::options::REUSE_SETUP;
@@ -84,7 +85,24 @@ impl<'a> Snapshot<'a> {
         Ok(Some((commit, listing)))
     }
 
-    /// Describes the install at which the set-up ends, because nothing fixes it.
+    /// Says why the last snapshot has failed, unless the workflow or a lock file has changed since. Most remedies are
+    /// such changes.
+    async fn lasting_failure(&self, state: &JobView) -> Result<Option<String>, AttemptError> {
+        let RunningAttempt { node, inputs, task, .. } = &*self.running;
+        let Some(failure) = recent_failure(state, task.attempt.job) else { return Ok(None) };
+        let failed = state.latest_snapshot_builder(task.attempt.job).map(|(_, run)| run);
+        let Some((failed, setup)) = failed.zip(inputs.setup.as_ref().ok()) else { return Ok(Some(failure)) };
+
+        let listed = Box::pin(list_changes_since(node, inputs, &failed.event.commit));
+        let listed = self.running.unless_ended(tokio::time::timeout(LOOKUP_TIMEOUT, listed)).await?;
+        let changed = listed.ok().and_then(Result::ok).unwrap_or_default();
+        let may_mend = |path: &String| {
+            **path == *failed.path || setup.lock_files.iter().any(|file| file.matches(Path::new(path)))
+        };
+        Ok((!changed.iter().any(may_mend)).then_some(failure))
+    }
+
+    /// Describes the install at which the set-up ends, because its versions can change.
     fn floating_install(&self) -> Option<String> {
         Some(self.running.inputs.setup.as_ref().ok()?.floating_install()?.to_string())
     }
@@ -149,7 +167,10 @@ impl Shortcut for Snapshot<'_> {
             (Err(obstacle), _) => (obstacle.to_string(), None),
             (Ok(_), Miss::Denied(Denial::FreshRerun)) => (miss.to_string(), builder_id(&state, job)),
             (Ok(_), Miss::Denied(Denial::CacheMode) | Miss::Unfit(_)) => {
-                plan_next_snapshot(self.running, &state, &miss)
+                match self.lasting_failure(&state).await? {
+                    Some(failure) => (format!("{miss}; {failure}"), None),
+                    None => plan_next_snapshot(self.running, &state, &miss),
+                }
             }
             (Ok(_), _) => (miss.to_string(), None),
         };
@@ -248,7 +269,8 @@ fn recent_failure(state: &JobView, job: JobId) -> Option<String> {
         record.outcome?.is_failure() && state.now().millis_since(record.finished_at) < RETRY_MILLIS;
     let (_, attempt) = state.attempts_of(JobId { run, index: 0 }).last().filter(|_| is_recent)?;
     Some(format!(
-        "the next snapshot waits an hour or for `rerun --fresh`, because run {run} failed: {}",
+        "the next snapshot waits for a change to the workflow or its lock files, for `rerun --fresh` or for an hour, \
+         because the hidden run {run} failed: {}",
         domain::without_refusal(&attempt.reason)
     ))
 }
@@ -266,9 +288,6 @@ fn plan_next_snapshot(
     miss: &Miss<NoSnapshot>,
 ) -> (String, Option<RunId>) {
     let job = running.task.attempt.job;
-    if let Some(failure) = recent_failure(state, job) {
-        return (format!("{miss}; {failure}"), None);
-    }
     if is_being_built(state, job) {
         return (format!("{miss}; a snapshot is being built"), builder_id(state, job));
     }
