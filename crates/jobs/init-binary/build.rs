@@ -6,20 +6,18 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What the program is built from, relative to the root of the workspace.
-const INPUTS: [&str; 6] = [
-    "Cargo.lock",
-    "Cargo.toml",
-    "crates/jobs/job-init/Cargo.toml",
-    "crates/jobs/job-init/src",
-    "crates/base/job-protocol/Cargo.toml",
-    "crates/base/job-protocol/src",
-];
+/// The crates that the program is built from.
+const CRATES: [&str; 5] =
+    ["jobs/job-init", "jobs/init-engine", "reuse/init-reuse", "base/init-system", "base/job-protocol"];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for input in INPUTS {
-        println!("cargo::rerun-if-changed=../../../{input}");
+    println!("cargo::rerun-if-changed=../../../Cargo.lock");
+    println!("cargo::rerun-if-changed=../../../Cargo.toml");
+    for folder in CRATES {
+        println!("cargo::rerun-if-changed=../../{folder}/Cargo.toml");
+        println!("cargo::rerun-if-changed=../../{folder}/src");
     }
+
     let out = PathBuf::from(variable("OUT_DIR")?);
     let target = variable("TARGET")?;
     let profile = if variable("PROFILE")? == "release" { "init" } else { "init-dev" };

@@ -230,7 +230,10 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("crates/state/history", &["cluster-state", "codec", "domain", "state-machine"]),
     ("crates/jobs/init-binary", &[]),
-    ("crates/jobs/job-init", &["job-protocol"]),
+    ("crates/jobs/init-engine", &["init-system", "job-protocol"]),
+    ("crates/reuse/init-reuse", &["init-system", "job-protocol"]),
+    ("crates/base/init-system", &["job-protocol"]),
+    ("crates/jobs/job-init", &["init-engine", "init-reuse", "init-system", "job-protocol"]),
     ("crates/base/job-protocol", &[]),
     (
         "crates/jobs/job-services",

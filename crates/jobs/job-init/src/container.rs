@@ -17,20 +17,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use init_engine::{docker, engine};
+use init_reuse::compilers::downloads::Downloads;
+use init_reuse::{compilers, tracer};
+use init_system::{forward, sys};
 use job_protocol::stopping::STEP_GUARD_SUBCOMMAND;
 use job_protocol::wire::{Order, Plan, Run, TOOLS};
 use job_protocol::{disk, packet_wire, shell, work_wire};
 
-use crate::compilers::downloads::Downloads;
 use crate::guard::Guarded;
 use crate::lease::{self, Lease, kill_steps_and_exit};
 use crate::orders::{ContainerFeatures, Job};
 use crate::spool::Spool;
 use crate::state::SharedState;
-use crate::{
-    compilers, docker, engine, forward, guard, home, layer, machine, meter, packets, probe, shells, sys,
-    tools, tracer, waiting, work_folder,
-};
+use crate::{guard, home, layer, machine, meter, packets, probe, shells, tools, waiting, work_folder};
 
 struct Container {
     control: PathBuf,

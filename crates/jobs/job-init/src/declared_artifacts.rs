@@ -6,10 +6,9 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::{fmt, io};
 
+use init_system::sys;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-
-use crate::sys;
 
 const MAX_ARTIFACTS: usize = 500;
 

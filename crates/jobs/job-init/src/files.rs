@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use init_system::sys;
 use job_protocol::wire::{COMMAND_FILES, FrameKind, MAX_CHUNK, MAX_FILE, command_file_variables};
 
 use crate::declared_artifacts::DeclaredArtifacts;
 use crate::spool::Spool;
-use crate::sys;
 
 const ARTIFACTS: &str = "artifacts";
 const ARTIFACTS_LIST: &str = "artifacts-list";

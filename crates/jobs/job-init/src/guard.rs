@@ -11,11 +11,12 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 
+use init_system::sys::{ProcessGroup, ProcessTree};
+use init_system::{forward, sys};
 use job_protocol::permit;
 
 use crate::lease::{Lease, PERMIT_CHECK_INTERVAL};
-use crate::sys::{ProcessGroup, ProcessTree};
-use crate::{forward, stop, sys};
+use crate::stop;
 
 /// A shell's exit codes for a command that does not exist, and for one that cannot be run.
 const NOT_FOUND: i32 = 127;

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use init_system::sys::{self, ProcessGroup};
 use job_protocol::permit::{self, Permit};
 
 use crate::state::SharedState;
-use crate::sys::{self, ProcessGroup};
 
 /// Maximum time between two checks of the permit. Sleeps do not count time in suspend, so one long sleep
 /// could outlast the permit.

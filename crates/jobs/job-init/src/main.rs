@@ -4,27 +4,14 @@
 mod agent;
 mod backlog;
 #[cfg(target_os = "linux")]
-mod compilers;
-#[cfg(target_os = "linux")]
 mod container;
 mod declared_artifacts;
 mod detached;
-#[cfg(target_os = "linux")]
-mod docker;
-#[cfg(target_os = "linux")]
-mod engine;
 mod files;
-#[cfg(target_os = "linux")]
-mod forward;
 #[cfg(target_os = "linux")]
 mod guard;
 #[cfg(target_os = "linux")]
 mod home;
-#[cfg(target_os = "linux")]
-mod http_head;
-#[cfg_attr(unix, path = "launch/unix.rs")]
-#[cfg_attr(windows, path = "launch/windows.rs")]
-mod launch;
 #[cfg(target_os = "linux")]
 mod layer;
 #[cfg(target_os = "linux")]
@@ -37,21 +24,14 @@ mod orders;
 #[cfg(target_os = "linux")]
 mod packets;
 #[cfg(target_os = "linux")]
-mod parallel;
-#[cfg(target_os = "linux")]
 mod probe;
 mod process;
-#[cfg(target_os = "linux")]
-mod relay;
 mod shells;
 mod spool;
 mod state;
 mod stop;
-mod sys;
 #[cfg(target_os = "linux")]
 mod tools;
-#[cfg(target_os = "linux")]
-mod tracer;
 #[cfg(target_os = "linux")]
 mod waiting;
 #[cfg(target_os = "linux")]

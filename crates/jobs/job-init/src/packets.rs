@@ -7,12 +7,12 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::thread;
 
+use init_system::sys::namespaces::send_descriptor;
 use job_protocol::message;
 use job_protocol::packet_wire::{MAX_MESSAGE_BYTES, Reply, Request, SOCKET};
 use rustix::net::{self, AddressFamily, Protocol, SocketFlags, SocketType, sockopt};
 
 use crate::machine;
-use crate::sys::namespaces::send_descriptor;
 
 /// Holds the packets that come while the node is busy.
 const NETLINK_BUFFER_BYTES: usize = 8 * 1024 * 1024;

@@ -7,16 +7,16 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
+use init_system::launch;
+use init_system::sys::{self, ProcessGroup, ProcessTree};
 use job_protocol::stopping::{REFUSED_AT_CANCEL_EXIT_CODE, REFUSED_AT_TIMEOUT_EXIT_CODE};
 use job_protocol::wire::{FrameKind, Outcome, Run};
 
 use crate::files::StepFiles;
-use crate::launch;
 use crate::orders::Job;
 use crate::spool::OrderId;
 use crate::state::{Deadline, State};
 use crate::stop::stop_programs;
-use crate::sys::{self, ProcessGroup, ProcessTree};
 
 /// How an order ended.
 #[derive(Debug, Clone, Copy)]

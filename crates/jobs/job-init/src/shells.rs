@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use init_system::launch;
+use init_system::sys::{Session, SessionStreams};
 use job_protocol::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
 use job_protocol::wire::{MAX_ORDER, Run};
 
 use crate::orders::Job;
-use crate::sys::{Session, SessionStreams};
-use crate::{launch, process};
+use crate::process;
 
 /// How often to look whether the program has ended. Its children may keep its output open.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -15,10 +15,10 @@ use std::io::{self, Read, Seek, Write};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use init_system::sys;
 use job_protocol::wire::{Frame, FrameKind, MAX_CHUNK};
 
 use crate::backlog::Backlog;
-use crate::sys;
 
 /// Relates the node's clock to this machine's. Only an agent sets it.
 static NODE_CLOCK: OnceLock<ClockReading> = OnceLock::new();

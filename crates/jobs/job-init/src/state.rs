@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::sys::ProcessGroup;
+use init_system::sys::ProcessGroup;
 
 #[derive(Debug, Default)]
 pub struct State {

@@ -4,8 +4,9 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
+use init_system::sys::ProcessTree;
+
 use crate::state::{Deadline, SharedState};
-use crate::sys::ProcessTree;
 
 /// Programs that are not children of the init do not report their end.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(25);

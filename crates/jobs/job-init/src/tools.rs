@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use crate::compilers::lent_trees::{self, Tree};
+use init_reuse::compilers::lent_trees::{self, Tree};
 
 pub struct KeptTools {
     /// Read-only for a job that may not install tools for others, and missing for one that gets none.
@@ -157,7 +157,7 @@ fn copy_unchanged(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     folders.iter().try_for_each(|(path, _)| fs::create_dir(to.join(path)))?;
 
-    crate::parallel::for_each(files, |(path, found)| {
+    init_system::parallel::for_each(files, |(path, found)| {
         if found.is_symlink() {
             symlink(fs::read_link(from.join(&path))?, to.join(&path))?;
         } else if found.is_file() {

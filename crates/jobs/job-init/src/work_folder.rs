@@ -6,10 +6,9 @@ use std::io;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
+use init_system::relay;
+use init_system::sys::namespaces;
 use job_protocol::work_wire::{SOCKET, TEMP, WORK_FOLDER};
-
-use crate::relay;
-use crate::sys::namespaces;
 
 pub fn create(workspace: &str) -> io::Result<()> {
     [workspace, TEMP].into_iter().try_for_each(fs::create_dir_all)

@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use init_system::sys;
+
 use super::{cannot, home_directory};
-use crate::sys;
 
 /// Reads the public key from the standard input.
 pub fn run() -> io::Result<()> {

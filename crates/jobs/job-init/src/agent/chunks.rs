@@ -69,7 +69,7 @@ impl ChunkStore {
         let written = fs::write(&new, &bytes).or_else(|_| {
             path.parent().map(fs::create_dir_all).transpose()?;
             // The chunks are source code.
-            crate::sys::set_mode(&self.0, 0o700)?;
+            init_system::sys::set_mode(&self.0, 0o700)?;
             fs::write(&new, &bytes)
         });
         let renamed = written.and_then(|()| fs::rename(&new, &path));

@@ -7,8 +7,9 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use init_system::sys;
+
 use super::cannot;
-use crate::sys;
 
 /// In a machine's directory. It is removed last, so `list` names a machine until it is gone or moved aside.
 const NAME_FILE: &str = "name";

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use init_system::sys::ProcessGroup;
 use job_protocol::agent_wire::{Instruction, MAX_NODE_MESSAGE, SpoolPart};
 use job_protocol::disk;
 use job_protocol::link::{ChannelHandle, ChannelReader, ChannelWriter, WINDOW_BYTES};
@@ -21,7 +22,6 @@ use crate::orders::Job;
 use crate::shells;
 use crate::spool::{self, Spool};
 use crate::state::SharedState;
-use crate::sys::ProcessGroup;
 
 /// The node stores each part before it reads the next, so it has all that was sent before this many bytes.
 const UNCONFIRMED_BYTES: u64 = (WINDOW_BYTES + 2 * MAX_BODY) as u64;

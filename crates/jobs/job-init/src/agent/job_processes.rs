@@ -5,7 +5,7 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::sys::{JobProcesses, ProcessAction};
+use init_system::sys::{JobProcesses, ProcessAction};
 
 /// A killed process is still listed for a moment, or for longer if it waits for a disk.
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);

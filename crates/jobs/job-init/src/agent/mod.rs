@@ -75,8 +75,8 @@ fn run(root: &AgentDirectory, words: &[&str]) -> io::Result<()> {
             server::run(root, name, supervisor.parse().map_err(io::Error::other)?, !last_command.is_empty())
         }
         #[cfg(windows)]
-        ["agent", crate::sys::console::SUBCOMMAND, program, arguments] => {
-            let code = crate::sys::console::run_step(program.as_ref(), arguments.as_ref())?;
+        ["agent", init_system::sys::console::SUBCOMMAND, program, arguments] => {
+            let code = init_system::sys::console::run_step(program.as_ref(), arguments.as_ref())?;
             #[expect(clippy::disallowed_methods, reason = "`ExitCode` has only 8 of the 32 bits")]
             std::process::exit(code)
         }

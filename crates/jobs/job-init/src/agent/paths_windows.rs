@@ -5,10 +5,10 @@ use std::io;
 use std::os::windows::fs::{symlink_dir, symlink_file};
 use std::path::{Path, PathBuf};
 
+use init_system::sys;
 use job_protocol::message::Bytes;
 
 use super::LinkPlace;
-use crate::sys;
 
 const FORBIDDEN_CHARACTERS: [char; 8] = ['\\', ':', '"', '<', '>', '|', '?', '*'];
 const DEVICES: [&str; 6] = ["CON", "CONIN$", "CONOUT$", "PRN", "AUX", "NUL"];

@@ -4,12 +4,12 @@ use std::fs::{self, Metadata};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
+use init_system::sys;
 use job_protocol::agent_wire::{FileEntry, FileKind, Found};
 use job_protocol::message::{self, Bytes};
 
 use super::{cannot, paths};
 use crate::spool::millis_since_1970;
-use crate::sys;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 

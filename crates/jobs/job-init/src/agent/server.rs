@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use init_system::sys::{self, JobProcesses};
 use job_protocol::agent_wire::{FIRST_PERMIT_MS, JobStatus, MAX_NODE_MESSAGE, MachineFacts, Request};
 use job_protocol::link::{Channel, Link, Side};
 use job_protocol::{message, permit};
@@ -18,7 +19,6 @@ use super::job_processes::StepProcesses;
 use super::stream::{self, StreamListener};
 use super::{home_directory, lock, paths, read, supervisor, write};
 use crate::spool::millis_since_1970;
-use crate::sys::{self, JobProcesses};
 
 pub const SUBCOMMAND: &str = "serve";
 /// Sleeps do not count the time in suspend, so one long sleep could outlast the permit.

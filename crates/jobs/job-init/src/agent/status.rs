@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::{fs, io};
 
+use init_system::sys::{self, DiskSpace};
 use job_protocol::disk::is_disk_failure;
 use job_protocol::host_report::HostTrouble;
 
 use super::cannot;
 use super::chunks::ChunkStore;
 use super::directories::AgentDirectory;
-use crate::sys::{self, DiskSpace};
 
 /// Inodes count as on a node (docs/operations/resource-limits.md). The agent cannot use the crate that has that rule.
 const BYTES_PER_INODE: u64 = 16 * 1024;

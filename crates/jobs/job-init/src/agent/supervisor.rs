@@ -3,10 +3,11 @@
 use std::io::{self, BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use init_system::sys::{self, JobProcesses};
+
 use super::directories::AgentDirectory;
 use super::job_processes::StepProcesses;
 use super::{chunks, server};
-use crate::sys::{self, JobProcesses};
 
 pub const SUBCOMMAND: &str = "supervise";
 /// What the server prints once it listens. Any other line says why it cannot.

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
+use init_system::sys;
 use job_protocol::agent_wire::{Change, MAX_NODE_MESSAGE, Written};
 use job_protocol::message::{self, Bytes};
 
 use super::chunks::ChunkStore;
 use super::directories::remove;
 use super::{LinkPlace, cannot, paths};
-use crate::sys;
 
 const BUFFER_BYTES: usize = 256 * 1024;
 
