@@ -16,7 +16,7 @@ use crate::evidence::claimant;
 use crate::history::{Action, Answer, Attempt, Gauges, Operation, Output, View};
 use crate::round::WARM_CONTAINERS;
 use crate::stored;
-use crate::work::NO_NODE;
+use crate::work::{NO_NODE, print_time};
 use crate::world::{World, within};
 
 /// Time limit for agreeing on a leader, and for each fresh job.
@@ -106,7 +106,8 @@ async fn fresh_jobs(world: &World) {
     for (number, node) in nodes.iter().enumerate() {
         // Submit through a node other than the one that runs the job.
         let client = &world.clients[(number + 1) % nodes.len()];
-        let body = json!({ "name": "fresh", "script": "true", "labels": [node.name], "memory_mib": 64 });
+        let script = print_time("end");
+        let body = json!({ "name": "fresh", "script": script, "labels": [node.name], "memory_mib": 64 });
         let made = within(time_limit(world, SOON), async || {
             let request = client.request(Method::POST, "/v1/runs").header("idempotency-key", &node.name);
             match change(request.json(&body)).await {

@@ -16,23 +16,19 @@ pub type Nanos = u64;
 pub const TOO_LATE: i64 = 76;
 /// Nanoseconds in a millisecond.
 pub const MILLI: Nanos = 1_000_000;
-/// How late Docker may report that a container has ended.
-const LATE_END: Nanos = 3_000 * MILLI;
 
 impl History {
-    /// Moves the end of each container that has succeeded back to the time that its script printed last. A node learns
-    /// from the kernel that a warm container has ended, and may go on before Docker reports it. An engine that stops just
-    /// then never reports it.
+    /// Moves the end of each container back to the time that its script printed as its end. A node learns from the
+    /// kernel that a container has ended, and goes on. A busy engine reports the end many seconds later, and one that
+    /// stops just then never does.
     pub fn use_printed_ends(&mut self) {
-        let may_have_succeeded = |container: &&mut Container| container.exit == Some(0) || container.cut_off;
-        for container in self.containers.iter_mut().filter(may_have_succeeded) {
+        for container in &mut self.containers {
             let log = self.outputs.get(&container.attempt).and_then(|output| output.log.as_ref());
             let printed = log.and_then(|log| work::Job::times(fixtures::without_header(log)).1);
             if let (Some(seconds), Some(started), Some(ended)) =
                 (printed, container.started, &mut container.ended)
             {
-                let earliest = ended.saturating_sub(LATE_END).max(started);
-                *ended = (self.booted + (seconds * 1e9) as Nanos).max(earliest).min(*ended);
+                *ended = (self.booted + (seconds * 1e9) as Nanos).max(started).min(*ended);
             }
         }
     }

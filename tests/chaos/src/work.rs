@@ -168,14 +168,9 @@ impl Job {
         } else {
             String::new()
         };
-        let say = |word: &str| {
-            format!(
-                "echo {word} \"$CI_RUN_ID\" \"$CI_JOB\" \"$CI_RUN_ATTEMPT\" \"$(cut -d' ' -f1 /proc/uptime)\"\n"
-            )
-        };
         let count =
             format!("i=0\nwhile [ $i -lt {lines} ]; do\n  i=$((i + 1))\n  echo line $i\n  sleep 0.1\ndone\n");
-        format!("{}{count}{keep}{}exit {exit}\n", say("begin"), say("end"))
+        format!("{}{count}{keep}{}exit {exit}\n", print_time("begin"), print_time("end"))
     }
 
     /// Returns the content of the artifact that an attempt stores.
@@ -240,6 +235,12 @@ impl Job {
         };
         (time("begin "), time("end "))
     }
+}
+
+/// Returns a line of a script whose output [`Job::times`] reads.
+#[must_use]
+pub fn print_time(word: &str) -> String {
+    format!("echo {word} \"$CI_RUN_ID\" \"$CI_JOB\" \"$CI_RUN_ATTEMPT\" \"$(cut -d' ' -f1 /proc/uptime)\"\n")
 }
 
 #[cfg(test)]

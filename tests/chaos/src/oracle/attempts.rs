@@ -77,14 +77,16 @@ fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, judgement: &mut Judg
     let alone =
         containers.clone().next().filter(|_| is_lost).map_or(0, |first| facts.time_without_lease(first));
     let over = attempt.finished_at * MILLI + slack + alone;
-    let last = containers.flat_map(|container| container.ran(facts.history.ended)).map(|(_, to)| to).max();
+    let periods = containers.clone().flat_map(|container| container.ran(facts.history.ended));
+    let last = periods.map(|(_, to)| to).max();
     if let Some(last) = last.filter(|_| attempt.outcome.is_some()) {
         judgement.check(Invariant::OverIsOver, last <= over, || {
             let id = &attempt.id;
             let outcome = &attempt.outcome;
             let reason = &attempt.reason;
             let late = (last - over) / MILLI;
-            format!("{id} still ran {late} ms after it was {outcome:?} ({reason})")
+            let containers = Vec::from_iter(containers);
+            format!("{id} still ran {late} ms after it was {outcome:?} ({reason}): {containers:?}")
         });
     }
 }
@@ -223,19 +225,20 @@ mod tests {
     }
 
     #[test]
-    fn end_that_a_stopped_engine_has_not_reported_is_read_from_the_output() {
+    fn end_that_a_busy_engine_reports_late_is_read_from_the_output() {
         let mut sample = Sample::new();
         let run = sample.accepted("k", Kind::Short);
         let ended = sample.container(&run, 0, 1).ended.expect("it ended");
         sample.attempt(&run, 0, 1).finished_at = ended / MILLI;
-        let container = sample.container(&run, 0, 1);
-        container.ended = Some(ended + 150 * MILLI);
-        container.exit = None;
-        container.cut_off = true;
+        sample.container(&run, 0, 1).ended = Some(ended + 10 * SECOND);
         assert_eq!(found(&sample), [Invariant::OverIsOver]);
 
         sample.history.use_printed_ends();
         assert_eq!(found(&sample), []);
+
+        // The script itself must still have ended in time.
+        sample.attempt(&run, 0, 1).finished_at -= 500;
+        assert_eq!(found(&sample), [Invariant::OverIsOver]);
     }
 
     #[test]
