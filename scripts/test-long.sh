@@ -102,7 +102,8 @@ run_heavy_builds() {
 run_on_worker() {
     TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
         test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|failure_kinds|identity|pinned_actions|provenance|rebuilds|run_api)::/)
-        or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells|docker_warm_ups)::/))'
+        or test(/^(secrets|shells|test_results|toolkit|trials|trust)::/)
+        or test(/^docker_(no_snapshot|rebuilds|setup|shells|warm_ups)::/))'
 }
 
 # docs/internals/agent.md says why the other tests cannot apply.

@@ -44,6 +44,7 @@ mod docker_forge;
 mod docker_images;
 mod docker_inputs;
 mod docker_memory;
+mod docker_no_snapshot;
 mod docker_package;
 mod docker_prepared;
 mod docker_rebuilds;
