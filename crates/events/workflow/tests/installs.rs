@@ -30,6 +30,7 @@ fn exact_versions_without_floating_dependencies_are_fixed() {
 fn whatever_asks_for_the_newest_floats() {
     for line in [
         "npm i -g tool@1.2.3",
+        "npm i -g pnpm@npm:other@1.2.3",
         "npm install tool",
         "npm install --no-package-lock",
         "npm install --unknown tool",

@@ -91,9 +91,10 @@ fn has_exact_version(package: &str) -> bool {
     package.rsplit_once('@').is_some_and(|(_, version)| is_exact(version) || is_digest(version))
 }
 
-/// These packages bundle their dependencies.
+/// These packages bundle their dependencies. An alias such as `pnpm@npm:other` installs another package.
 fn is_package_manager(package: &str) -> bool {
-    is_listed("npm pnpm yarn corepack", package.split('@').next().unwrap_or(package))
+    let (name, version) = package.split_once('@').unwrap_or((package, ""));
+    is_listed("npm pnpm yarn corepack", name) && !version.contains([':', '/'])
 }
 
 fn is_exact_requirement(requirement: &str) -> bool {
