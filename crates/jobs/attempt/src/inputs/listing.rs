@@ -1,6 +1,6 @@
 //! Lists the files of the commit that a job builds, and those that it has changed.
 
-use domain::{Merge, RepoId};
+use domain::{Event, Merge, RepoId};
 use git::{Listing, Source};
 
 use super::job::JobInputs;
@@ -19,7 +19,7 @@ pub enum ListingError {
 /// Fetches the commit that the job's checkout will bring, and lists it.
 pub async fn list_commit(node: &NodeServices, inputs: &JobInputs) -> Result<(String, Listing), ListingError> {
     let merge = inputs.event.merge.as_deref().filter(|_| !inputs.checks_out_head());
-    let (repo, commit) = fetch_commit(node, inputs, merge).await?;
+    let (repo, commit) = fetch_commit(node, inputs, &inputs.event, merge).await?;
     let listing = node.mirrors.list_commit(repo, &commit).await.map_err(ListingError::Git)?;
     Ok((commit, listing))
 }
@@ -34,27 +34,35 @@ pub(crate) async fn list_changes(
     if base.bytes().all(|digit| digit == b'0') {
         return Ok(None);
     }
-    // Take the merge even if the job checks out the head, which also differs in all that the base has gained since.
-    let (repo, commit) = fetch_commit(node, inputs, inputs.event.merge.as_deref()).await?;
-    node.mirrors.changed_paths(repo, base, &commit).await.map(Some).map_err(ListingError::Git)
+    list_changes_from(node, inputs, base).await.map(Some)
 }
 
-/// Lists the files in which the event's own commit differs from `earlier`.
+/// Lists the files that have changed since an earlier event of the same repository.
 pub async fn list_changes_since(
     node: &NodeServices,
     inputs: &JobInputs,
-    earlier: &str,
+    earlier: &Event,
 ) -> Result<Vec<String>, ListingError> {
-    let (repo, commit) = fetch_commit(node, inputs, None).await?;
-    node.mirrors.changed_paths(repo, earlier, &commit).await.map_err(ListingError::Git)
+    let (_, commit) = fetch_commit(node, inputs, earlier, earlier.merge.as_deref()).await?;
+    list_changes_from(node, inputs, &commit).await
+}
+
+async fn list_changes_from(
+    node: &NodeServices,
+    inputs: &JobInputs,
+    base: &str,
+) -> Result<Vec<String>, ListingError> {
+    // Take the merge even if the job checks out the head, which also differs in all that the base has gained since.
+    let (repo, commit) = fetch_commit(node, inputs, &inputs.event, inputs.event.merge.as_deref()).await?;
+    node.mirrors.changed_paths(repo, base, &commit).await.map_err(ListingError::Git)
 }
 
 async fn fetch_commit(
     node: &NodeServices,
     inputs: &JobInputs,
+    event: &Event,
     merge: Option<&Merge>,
 ) -> Result<(RepoId, String), ListingError> {
-    let event = &inputs.event;
     let (id, repo) = inputs.repo.as_ref().ok_or(ListingError::NoRepository)?;
     let url = node.mirrors.clone_url(repo)?;
     let source = Source { repo: *id, url, git_ref: event.git_ref.clone(), commit: event.commit.clone() };

@@ -52,7 +52,7 @@ pub enum Change {
     Released(String),
     #[error("{0} has been withdrawn; pin another version with `==`")]
     Withdrawn(String),
-    #[error("the files of {0} have changed; pin it with `==`")]
+    #[error("the files of {0} have changed; pin its version with `==`")]
     Replaced(String),
     #[error("apt would now install {0}; put it into the job's image")]
     AptAdds(String),

@@ -17,7 +17,7 @@ use attempt::steps::replay::{ReplayEntry, SetupDecision};
 use cluster_state::JobView;
 use cluster_state::options::REUSE_SETUP;
 use domain::limits::MAX_NAME_BYTES;
-use domain::{AttemptDetails, JobId, Phase, Reuse, RunId, SetupReport, TrustLevel};
+use domain::{AttemptDetails, JobId, Outcome, Phase, Reuse, Run, RunId, SetupReport, TrustLevel};
 use git::Listing;
 use job_context::contexts;
 use shortcuts::node_payoffs::phase_millis;
@@ -89,17 +89,23 @@ impl<'a> Snapshot<'a> {
     /// such changes.
     async fn lasting_failure(&self, state: &JobView) -> Result<Option<String>, AttemptError> {
         let RunningAttempt { node, inputs, task, .. } = &*self.running;
-        let Some(failure) = recent_failure(state, task.attempt.job) else { return Ok(None) };
-        let failed = state.latest_snapshot_builder(task.attempt.job).map(|(_, run)| run);
-        let Some((failed, setup)) = failed.zip(inputs.setup.as_ref().ok()) else { return Ok(Some(failure)) };
+        let Some((run, failed)) = recently_failed_builder(state, task.attempt.job) else { return Ok(None) };
+        let Ok(setup) = &inputs.setup else { return Ok(None) };
 
-        let listed = Box::pin(list_changes_since(node, inputs, &failed.event.commit));
-        let listed = self.running.unless_ended(tokio::time::timeout(LOOKUP_TIMEOUT, listed)).await?;
-        let changed = listed.ok().and_then(Result::ok).unwrap_or_default();
+        let listed = Box::pin(list_changes_since(node, inputs, &failed.event));
+        let changed = match self.running.unless_ended(tokio::time::timeout(LOOKUP_TIMEOUT, listed)).await? {
+            Ok(Ok(changed)) => changed,
+            // A forced push may have removed the earlier commit.
+            unknown => {
+                tracing::info!(%run, ?unknown, "cannot list the changes since a failed snapshot; trying it again");
+                return Ok(None);
+            }
+        };
+
         let may_mend = |path: &String| {
             **path == *failed.path || setup.lock_files.iter().any(|file| file.matches(Path::new(path)))
         };
-        Ok((!changed.iter().any(may_mend)).then_some(failure))
+        Ok(describe_failure(state, run).filter(|_| !changed.iter().any(may_mend)))
     }
 
     /// Describes the install at which the set-up ends, because its versions can change.
@@ -151,7 +157,7 @@ impl Shortcut for Snapshot<'_> {
 
         let state = self.running.node.replica.view();
         let job = self.running.task.attempt.job;
-        let is_renewed = hit.is_aged && recent_failure(&state, job).is_none();
+        let is_renewed = hit.is_aged && recently_failed_builder(&state, job).is_none();
         let renewal = builder_id(&state, job).filter(|_| is_renewed).into();
         let reuse = Reuse::Hit { builder: hit.builder, run_number, renewal };
         self.record(reuse, millis, Some(recording)).await.map_err(Miss::Fatal)?;
@@ -263,11 +269,15 @@ fn builder_id(state: &JobView, job: JobId) -> Option<RunId> {
     (!state.purpose(job.run).is_side_run()).then(|| RunId::from_parts(clock::now(), rand::random()))
 }
 
-fn recent_failure(state: &JobView, job: JobId) -> Option<String> {
-    let (run, record) = state.latest_snapshot_builder(job)?;
-    let is_recent =
-        record.outcome?.is_failure() && state.now().millis_since(record.finished_at) < RETRY_MILLIS;
-    let (_, attempt) = state.attempts_of(JobId { run, index: 0 }).last().filter(|_| is_recent)?;
+fn recently_failed_builder(state: &JobView, job: JobId) -> Option<(RunId, &Run)> {
+    state.latest_snapshot_builder(job).filter(|(_, run)| {
+        run.outcome.is_some_and(Outcome::is_failure)
+            && state.now().millis_since(run.finished_at) < RETRY_MILLIS
+    })
+}
+
+fn describe_failure(state: &JobView, run: RunId) -> Option<String> {
+    let (_, attempt) = state.attempts_of(JobId { run, index: 0 }).last()?;
     Some(format!(
         "the next snapshot waits for a change to the workflow or its lock files, for `rerun --fresh` or for an hour, \
          because the hidden run {run} failed: {}",
