@@ -23,7 +23,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
 from day import Contender, parse_contender, positive
 from harness.bench import GIT_URL, PORT, BenchNode, BenchRepository, settle, started
 from on_troupe import action_settings, wait_for_runs
-from prepare import create_borrowing, git
+from prepare import git
 from pushes_prepare import IMAGE, Prepared, load_prepared, prepare
 from workflows import LABEL
 
@@ -84,7 +84,9 @@ class ActSide:
         self.folder = folder
         self.checkout = folder / project.name
         shutil.rmtree(folder, ignore_errors=True)
-        create_borrowing(self.checkout, directory / "projects" / project.repository)
+        self.source = directory / "projects" / project.repository
+        self.checkout.mkdir(parents=True)
+        git(self.checkout, "init", "-q")
         git(self.checkout, "config", "remote.origin.url", f"{GIT_URL}/bench/{project.name}")
         git(self.checkout, "symbolic-ref", "HEAD", "refs/heads/main")
         unpacked = directory / "unpacked"
@@ -96,6 +98,8 @@ class ActSide:
         self.command += [f"--local-repository={action.relative_to(unpacked)}={action}" for action in unpacked.glob("*/*")]
 
     def push(self, number: int, commit: str) -> Push:
+        # act copies .git into the container, where borrowed objects would be missing.
+        git(self.checkout, "fetch", "-q", "--depth=1", self.source.as_uri(), commit)
         git(self.checkout, "reset", "-q", "--hard", commit)
         shutil.rmtree(self.folder / "artifacts", ignore_errors=True)
         variables = os.environ | {"ACT_DISABLE_VERSION_CHECK": "1", "HOME": str(self.folder), "XDG_CACHE_HOME": str(self.folder)}
