@@ -1,6 +1,7 @@
 //! The build cache as one job sees it: the segments that existed at its first request, and its own uploads.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -197,17 +198,17 @@ impl BuildCache {
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {
             let _permit = permit;
-            let checksum = segment::shorten(files::file_digest(file.as_file())?);
+            let checksum = checksum_for_duplicates(kind, file.as_file())?;
             // Skip an object that is already cached with the same content. For example, sccache uploads the
             // same test object at every start.
-            if cache.catalog.lock().find(key, |known| known.checksum == checksum).is_some() {
+            if cache.catalog.lock().find(key, |known| Some(known.checksum) == checksum).is_some() {
                 return Ok(());
             }
             cache.job.blobs().check_free_space(size)?;
             let mut start = [0; 4];
             file.as_file().read_at(&mut start, 0)?;
             let cost = if tally::is_ccache_manifest(start) { 0 } else { cost };
-            cache.append(key, checksum, cost, files::pieces(file.as_file(), size))?;
+            cache.append(key, checksum.unwrap_or_default(), cost, files::pieces(file.as_file(), size))?;
             cache.tally.lock().total.stored += 1;
             Ok(())
         });
@@ -345,5 +346,15 @@ impl BuildCache {
             })
         })
         .await
+    }
+}
+
+/// A directory gets none. The init uploads it only if it has changed, and hashing it would delay the job's end by seconds.
+fn checksum_for_duplicates(kind: ObjectKind, content: &File) -> io::Result<Option<Hash>> {
+    match kind {
+        ObjectKind::Downloads => Ok(None),
+        ObjectKind::Compiled | ObjectKind::Requested => {
+            Ok(Some(segment::shorten(files::file_digest(content)?)))
+        }
     }
 }

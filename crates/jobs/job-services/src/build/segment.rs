@@ -37,7 +37,7 @@ pub(super) fn object_key(name: &str) -> Hash {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Object {
-    /// The content's checksum, to detect duplicate uploads.
+    /// The content's checksum, to detect duplicate uploads. All zeros if none was computed.
     pub(super) checksum: Hash,
     pub(super) offset: u64,
     pub(super) size: u64,
