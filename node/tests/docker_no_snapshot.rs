@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::docker_setup::{assert_hit, assert_miss, push_and_build};
-use crate::setup_support::{MAIN, Project, WORKFLOW, line, setup};
+use crate::setup_support::{Project, WORKFLOW, line, setup};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dispatch_does_not_reuse_the_set_up() {
