@@ -18,19 +18,38 @@ pub const TOO_LATE: i64 = 76;
 pub const MILLI: Nanos = 1_000_000;
 
 impl History {
-    /// Moves the end of each container back to the time that its script printed as its end. A node learns from the
-    /// kernel that a container has ended, and goes on. A busy engine reports the end many seconds later, and one that
-    /// stops just then never does.
+    /// Converts a time that a script has printed.
+    #[must_use]
+    pub fn since_boot(&self, seconds: f64) -> Nanos {
+        self.booted + (seconds * 1e9) as Nanos
+    }
+
+    /// Moves the end of a container back to the time that its script printed as its end, where Docker's time can be late.
+    /// A node learns from the kernel that a container has succeeded, and does not wait for a busy engine to say so. An
+    /// engine that stops never reports the end.
     pub fn use_printed_ends(&mut self) {
-        for container in &mut self.containers {
-            let log = self.outputs.get(&container.attempt).and_then(|output| output.log.as_ref());
-            let printed = log.and_then(|log| work::Job::times(fixtures::without_header(log)).1);
-            if let (Some(seconds), Some(started), Some(ended)) =
-                (printed, container.started, &mut container.ended)
+        let mut containers = std::mem::take(&mut self.containers);
+        for container in &mut containers {
+            if (container.cut_off || self.has_succeeded(container))
+                && let Some(printed) = self.printed_end(container)
+                && let (Some(started), Some(ended)) = (container.started, &mut container.ended)
             {
-                *ended = (self.booted + (seconds * 1e9) as Nanos).max(started).min(*ended);
+                *ended = printed.max(started).min(*ended);
             }
         }
+        self.containers = containers;
+    }
+
+    fn has_succeeded(&self, container: &Container) -> bool {
+        let page = self.views.first().and_then(|view| view.attempts.get(container.job()));
+        let mut attempts = page.and_then(|page| page["items"].as_array()).into_iter().flatten();
+        attempts.any(|attempt| attempt["id"] == container.attempt && attempt["outcome"] == "succeeded")
+    }
+
+    fn printed_end(&self, container: &Container) -> Option<Nanos> {
+        let log = self.outputs.get(&container.attempt)?.log.as_ref()?;
+        let (_, end) = work::Job::times(fixtures::without_header(log));
+        Some(self.since_boot(end?))
     }
 }
 

@@ -233,6 +233,7 @@ mod tests {
         sample.container(&run, 0, 1).ended = Some(ended + 10 * SECOND);
         assert_eq!(found(&sample), [Invariant::OverIsOver]);
 
+        sample.history = sample.history();
         sample.history.use_printed_ends();
         assert_eq!(found(&sample), []);
 

@@ -92,7 +92,7 @@ fn within(facts: &Facts<'_>, attempt: &Attempt, text: &str) -> Result<(), String
             attempt.id
         ));
     }
-    let at = |seconds: f64| facts.history.booted + (seconds * 1e9) as Nanos;
+    let at = |seconds: f64| facts.history.since_boot(seconds);
     let known = container.ended.filter(|_| !container.cut_off);
     let from = container.started.unwrap_or_default();
     let to = known.unwrap_or(Nanos::MAX - SLACK);
