@@ -67,6 +67,23 @@ async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn failed_snapshot_is_tried_again_when_the_base_changes_its_lock_file() {
+    let project = Project::reusing(&WORKFLOW.replace("on: push", "on: pull_request"), |_| {}).await;
+    let team = &project.team;
+    project.commit("more", "cat .git/HEAD");
+    team.commit_at("refs/pull/7/head", "a change");
+    let propose = async || team.run("pull_request", &team.pull_request(7, "team/demo")).await;
+
+    assert_eq!(project.builder(&propose().await).await.run["outcome"], "failed");
+    assert!(setup(&propose().await)["builder"].is_null());
+
+    project.commit("more", "true");
+    project.commit("package-lock.json", "mended");
+    assert_eq!(project.builder(&propose().await).await.run["outcome"], "succeeded");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn job_after_one_that_publishes_installs_afresh() {
     let publisher = "\n  upload: { runs-on: linux, steps: [run: echo npm publish] }\n";
     let workflow = WORKFLOW.replacen("    runs-on:", "    needs: upload\n    runs-on:", 1) + publisher;

@@ -90,6 +90,7 @@ impl<'a> Snapshot<'a> {
     async fn lasting_failure(&self, state: &JobView) -> Result<Option<String>, AttemptError> {
         let RunningAttempt { node, inputs, task, .. } = &*self.running;
         let Some((run, failed)) = recently_failed_builder(state, task.attempt.job) else { return Ok(None) };
+        let Some(reason) = describe_failure(state, run) else { return Ok(None) };
         let Ok(setup) = &inputs.setup else { return Ok(None) };
 
         let listed = Box::pin(list_changes_since(node, inputs, &failed.event));
@@ -105,7 +106,7 @@ impl<'a> Snapshot<'a> {
         let may_mend = |path: &String| {
             **path == *failed.path || setup.lock_files.iter().any(|file| file.matches(Path::new(path)))
         };
-        Ok(describe_failure(state, run).filter(|_| !changed.iter().any(may_mend)))
+        Ok((!changed.iter().any(may_mend)).then_some(reason))
     }
 
     /// Describes the install at which the set-up ends, because its versions can change.
