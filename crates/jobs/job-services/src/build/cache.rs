@@ -208,7 +208,13 @@ impl BuildCache {
             let mut start = [0; 4];
             file.as_file().read_at(&mut start, 0)?;
             let cost = if tally::is_ccache_manifest(start) { 0 } else { cost };
-            cache.append(key, checksum.unwrap_or_default(), cost, files::pieces(file.as_file(), size))?;
+            let checksum = checksum.unwrap_or_default();
+            if size < cache.segment_bytes() {
+                cache.append(key, checksum, cost, files::pieces(file.as_file(), size))?;
+            } else {
+                let object = segment::Object { checksum, offset: 0, size, cost_millis: cost };
+                cache.add_as_segment(key, object, Arc::new(file.into_file()));
+            }
             cache.tally.lock().total.stored += 1;
             Ok(())
         });
@@ -238,6 +244,17 @@ impl BuildCache {
             self.close(&mut open);
         }
         Ok(())
+    }
+
+    /// Makes the upload of a large object a segment of its own, which saves copying it. Blocking.
+    fn add_as_segment(&self, key: Hash, object: segment::Object, file: Arc<File>) {
+        // The open segment is stored first, because it may hold an earlier upload with this key.
+        let mut open = self.open.lock();
+        self.close(&mut open);
+
+        let segment = self.catalog.lock().add_segment(Content::Draft(Arc::clone(&file)));
+        self.catalog.lock().insert(key, segment, object);
+        self.close(&mut Some((segment, Draft::of_object(file, key, object))));
     }
 
     fn close(&self, open: &mut Option<(SegmentId, Draft)>) {

@@ -57,6 +57,11 @@ impl Draft {
         Self { file, size: 0, records: Vec::new() }
     }
 
+    /// Makes a draft of a file that holds just this object.
+    pub(super) fn of_object(file: Arc<File>, key: Hash, object: Object) -> Self {
+        Self { file, size: object.size, records: vec![(key, object)] }
+    }
+
     /// Appends an object and returns its location. A failed write leaves the draft unchanged. Blocking.
     pub(super) fn append(
         &mut self,

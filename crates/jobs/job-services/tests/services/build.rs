@@ -77,6 +77,18 @@ async fn full_segments_are_stored_while_the_job_runs() {
 }
 
 #[tokio::test]
+async fn large_object_gets_a_segment_of_its_own_and_the_last_upload_wins() {
+    let cluster = cluster();
+    let large = "x".repeat(200_000);
+    build(&cluster, "main", &[("a", "small"), ("a", &large), ("b", &large), ("b", "small")]).await;
+
+    assert_eq!(segments(&cluster).len(), 4);
+    let job = Client::new(&cluster, 2, push("main"));
+    assert!(job.get(&job.object("a")).await.body == large);
+    assert_eq!(job.get(&job.object("b")).await.body, "small");
+}
+
+#[tokio::test]
 async fn segment_keeps_its_stored_form_and_a_known_object_is_not_stored_again() {
     let cluster = cluster();
     for _ in 0..2 {
