@@ -189,7 +189,7 @@ async fn go_reuses_cgo_and_assembly_of_the_standard_library_but_not_of_the_proje
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cargo_reuses_dependencies_but_leaves_a_wrapper_of_the_project_alone() {
+async fn cargo_reuses_dependencies_of_a_failed_job_but_leaves_a_wrapper_of_the_project_alone() {
     let build = format!(
         "rm -rf target; PATH={}:$PATH; cargo run --offline",
         env!("CARGO").trim_end_matches("/cargo")
@@ -198,15 +198,17 @@ async fn cargo_reuses_dependencies_but_leaves_a_wrapper_of_the_project_alone() {
     let project = Project::start(&[
         ("script", &build),
         ("Cargo.toml", "package = { name = 'app', edition = '2021' }\ndependencies.dep = '1'"),
-        ("src/main.rs", "fn main() { println!(\"got {}\", dep::one()) }"),
+        ("src/main.rs", "fn main() { dep::two() }"),
         (".cargo/config.toml", source),
         ("vendor/dep/Cargo.toml", "package = { name = 'dep', version = '1.0.0', edition = '2021' }"),
         ("vendor/dep/.cargo-checksum.json", "{\"files\": {}}"),
         ("vendor/dep/src/lib.rs", "pub fn one() -> u8 { 1 }"),
     ])
     .await;
-    project.push("succeeded").await.says(0, "got 1");
-    assert_eq!(count(project.push("succeeded").await.says(0, "got 1"), "hits"), 1);
+    assert_eq!(count(project.push("failed").await.says(0, "cannot find function"), "stored"), 1);
+    project.write("src/main.rs", "fn main() { println!(\"got {}\", dep::one()) }");
+    let mended = project.push("succeeded").await;
+    assert_eq!(usage(mended.says(0, "got 1")), &json!({ "hits": 1, "stored": 0, "saved_millis": 0 }));
 
     project.write("bin/own", "#!/bin/sh\necho own wrapper >&2; exec \"$@\"");
     project.write(".cargo/config.toml", &format!("{source}[build]\nrustc-wrapper = 'bin/own'"));
@@ -297,7 +299,9 @@ async fn go_gets_its_directory_in_one_request() {
     let steps = "      - run: GOTOOLCHAIN=local GOPROXY=off go build -v -trimpath";
     let source = "package a\nimport \"unicode/utf8\"\nvar One = utf8.RuneLen('a')";
     let project = Project::checked_out(steps, &[("go.mod", "module a\ngo 1.24"), ("a.go", source)]).await;
-    project.push("succeeded").await.says(0, "unicode/utf8");
+    project.team.git.commit("a.go", &source.replace("RuneLen", "Typo")).unwrap();
+    project.push("failed").await.says(0, "unicode/utf8");
+    project.team.git.commit("a.go", source).unwrap();
     let second = project.push("succeeded").await;
     assert_eq!(usage(&second), &json!({ "hits": 1, "stored": 0, "saved_millis": 0 }));
     assert!(!second.logs[0].contains("unicode/utf8"), "{}", second.logs[0]);
@@ -404,8 +408,8 @@ async fn cargo_gets_its_dependencies_back_but_runs_their_build_scripts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn downloads_are_kept_as_far_as_they_fit_and_a_failure_gives_a_warning() {
-    // In the first run, a folder is in the way of the init's archive.
-    let script = "[ $GITHUB_RUN_NUMBER != 1 ] || mkdir $RUNNER_TEMP/troupe-archive
+    // In the first run, a path is too long for the init to list.
+    let script = "[ $GITHUB_RUN_NUMBER != 1 ] || mkdir -p ~/.m2/repository/$(printf '%0200d/' $(seq 21))
         mkdir -p ~/.m2/repository/a/1; cd ~/.m2/repository/a/1; echo maven has $(ls *.jar) end
         printf 'a.jar>central=\\nb.jar>central=\\n' >_remote.repositories; truncate -s 3G a.jar; echo b >b.jar";
     let project =

@@ -112,10 +112,11 @@ async fn check_client_of_npm(step: &str) {
     let settings =
         format!("registry={}\nprefer-offline=true\naudit=false\nupdate-notifier=false\n", registry.url);
     let files = [("package.json", r#"{"dependencies": {"dep": "latest"}}"#), (".npmrc", &*settings)];
-    let steps = format!("{step}\n      - run: echo got $(cat node_modules/dep/content)");
+    let check = "echo got $(cat node_modules/dep/content); test $GITHUB_RUN_NUMBER != 1";
+    let steps = format!("{step}\n      - run: {check}");
     let project = Project::checked_out(&steps, &files).await;
 
-    assert_eq!(count(project.push("succeeded").await.says(0, "got first"), "stored"), 1);
+    assert_eq!(count(project.push("failed").await.says(0, "got first"), "stored"), 1);
     assert_eq!(registry.take_downloads(), 1);
     assert_eq!(count(project.push("succeeded").await.says(0, "got first"), "stored"), 0);
     assert_eq!(registry.take_downloads(), 0);

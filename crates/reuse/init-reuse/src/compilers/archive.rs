@@ -1,7 +1,7 @@
 //! Stores files of a directory as one object of the build cache, which is a tar archive.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::thread;
@@ -14,7 +14,7 @@ use super::lent_trees::{self, Tree};
 
 /// The node shares the objects in this folder only between runs of one job, and gives none to a fork.
 pub(super) const FOLDER: &str = "troupe-downloads";
-/// No more of a directory is kept, because its archive is a second copy on the job's disk.
+/// No more of a directory is kept, because a job's result waits until it is stored.
 pub(super) const MAX_BYTES: u64 = 2 << 30;
 
 /// Files by their paths in a directory.
@@ -77,28 +77,48 @@ fn unpack(mut archive: impl Read, to: &Path, modified: SystemTime) -> io::Result
     Ok(paths)
 }
 
-/// Stores regular files. The archive is written in `temp` first.
-pub(super) fn store(object: &str, directory: &Path, files: Files, temp: &Path) -> io::Result<()> {
+/// Stores regular files.
+pub(super) fn store(object: &str, directory: &Path, files: Files) -> io::Result<()> {
     if size(&files) == 0 {
         return Ok(());
     }
-    let mut archive = BufWriter::new(unnamed_file(temp)?);
-    for (path, found) in files {
-        let content = File::open(directory.join(&path))?;
-        let entry = Entry {
-            path,
-            kind: tar::FILE,
-            mode: found.mode() & 0o777,
-            size: found.len(),
-            ..Entry::default()
-        };
-        entry.write(content, &mut archive)?;
+    let entries: Vec<Entry> = files.into_iter().map(to_entry).collect();
+    let length = packed_length(&entries)?;
+
+    let (mut reader, writer) = io::pipe()?;
+    let directory = directory.to_owned();
+    let packing = thread::Builder::new().spawn(move || pack(&entries, &directory, BufWriter::new(writer)))?;
+    let sent = BuildCache::from_environment().put(object, &mut reader, length);
+    drop(reader);
+
+    match packing.join() {
+        // A broken pipe only follows from a failed request.
+        Ok(Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => sent,
+    }
+}
+
+fn to_entry((path, found): (PathBuf, Metadata)) -> Entry {
+    Entry { path, kind: tar::FILE, mode: found.mode() & 0o777, size: found.len(), ..Entry::default() }
+}
+
+fn pack(entries: &[Entry], directory: &Path, mut archive: impl Write) -> io::Result<()> {
+    for entry in entries {
+        entry.write(File::open(directory.join(&entry.path))?, &mut archive)?;
     }
     archive.write_all(&tar::END)?;
-    let mut archive = archive.into_inner()?;
-    let size = archive.stream_position()?;
-    archive.rewind()?;
-    BuildCache::from_environment().put(object, &mut archive, size)
+    archive.flush()
+}
+
+/// Returns how many bytes [`pack`] writes.
+fn packed_length(entries: &[Entry]) -> io::Result<u64> {
+    let mut length = tar::END.len() as u64;
+    for entry in entries {
+        let mut header = Vec::new();
+        Entry { path: entry.path.clone(), ..Entry::default() }.write(io::empty(), &mut header)?;
+        length += header.len() as u64 + entry.size.next_multiple_of(tar::BLOCK as u64);
+    }
+    Ok(length)
 }
 
 pub(super) fn size(files: &Files) -> u64 {
@@ -114,12 +134,6 @@ pub(super) fn take_excess(files: &mut Files) -> Files {
         bytes > MAX_BYTES
     });
     first.map_or_else(Files::new, |first| files.split_off(first))
-}
-
-fn unnamed_file(temp: &Path) -> io::Result<File> {
-    let path = temp.join("troupe-archive");
-    let file = File::options().read(true).write(true).create_new(true).open(&path)?;
-    fs::remove_file(path).map(|()| file)
 }
 
 /// Lists everything but directories, and follows no link. A missing directory has nothing.
@@ -146,6 +160,19 @@ pub(super) fn has_entries(directory: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn announced_length_is_that_of_the_archive() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name_length, size) in [(1, 0), (100, 1), (101, 512), (255, 513)] {
+            fs::write(directory.path().join("a".repeat(name_length)), vec![1; size]).unwrap();
+        }
+        let entries: Vec<Entry> = list(directory.path()).unwrap().into_iter().map(to_entry).collect();
+
+        let mut archive = Vec::new();
+        pack(&entries, directory.path(), &mut archive).unwrap();
+        assert_eq!(packed_length(&entries).unwrap(), archive.len() as u64);
+    }
 
     #[test]
     fn damaged_archive_is_refused() {

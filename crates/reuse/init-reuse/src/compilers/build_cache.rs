@@ -62,7 +62,9 @@ impl BuildCache {
         let was_open = open.is_some();
         let answer = open.map_or_else(|| connect(address), Ok).and_then(|mut connection| {
             connection.get_mut().write_all(head.as_bytes())?;
-            io::copy(body, connection.get_mut())?;
+            if io::copy(body, connection.get_mut())? < size {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
             let status = match method {
                 "HEAD" => ResponseHead::read(&mut connection)?.status,
                 _ => read_response(&mut connection, to)?,

@@ -24,6 +24,14 @@ const URL_VARIABLE: &str = "TROUPE_BUILD_CACHE_URL";
 /// The node shares the objects in this folder only between jobs with the same stamp.
 const COMPILED: &str = "troupe-compiled";
 
+/// How a job's steps have ended. A job that is cancelled keeps nothing, so that it ends at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Succeeded,
+    /// The job may have used only a part of what it needs, and a stopped tool may have left half a file.
+    Failed,
+}
+
 /// Call when the command has all of its other variables.
 pub fn connect(command: &mut Command, control: &Path, workspace: &Path) {
     let Some(step) = Step::of(command, workspace) else { return };

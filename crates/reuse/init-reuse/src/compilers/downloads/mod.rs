@@ -19,6 +19,7 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use super::Ending;
 use super::archive::{self, Files};
 use super::build_cache::warn;
 use super::step::{Step, digest};
@@ -74,7 +75,6 @@ struct Candidate {
     store: &'static Store,
     destination: Destination,
     object: String,
-    temp: PathBuf,
 }
 
 /// The directories that this job has looked for.
@@ -97,10 +97,13 @@ impl Downloads {
         }
     }
 
-    /// Call only after a job has succeeded. A tool that was stopped may leave half a file.
-    pub fn keep(&self) {
+    /// After a failure, keeps only what its tool checks. Other directories count as complete once they are stored.
+    pub fn keep(&self, ending: Ending) {
         for candidate in self.0.lock().unwrap_or_else(PoisonError::into_inner).values().flatten() {
-            if let Err(error) = candidate.upload() {
+            let is_checked = matches!(candidate.store.basis, Basis::CheckedByTool { .. });
+            if (is_checked || ending == Ending::Succeeded)
+                && let Err(error) = candidate.upload()
+            {
                 warn(&format!("keep {}", candidate.store.tool), &error);
             }
         }
@@ -141,14 +144,14 @@ impl Store {
 
         let restored = restored.into_iter().collect();
         let destination = Destination { directory: directory.to_owned(), project, restored };
-        Some(Candidate { store: self, destination, object, temp: step.temp.clone() })
+        Some(Candidate { store: self, destination, object })
     }
 }
 
 impl Candidate {
     fn upload(&self) -> io::Result<()> {
         let files = self.destination.files_worth_storing(self.store)?;
-        archive::store(&self.object, &self.destination.directory, files, &self.temp)
+        archive::store(&self.object, &self.destination.directory, files)
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) const TOOL: &str = "go-directory";
 /// For a job that has a cache of its own.
 const ADDITIONS: &str = "go-additions";
 /// For such a job if nothing is released from its cache. The object has all that a run has used of both.
-const FALLBACK: &str = "go-fallback";
+pub(super) const FALLBACK: &str = "go-fallback";
 
 /// Restores the cache before the first script that sees a module.
 pub(in crate::compilers) fn connect(step: &Step, command: &mut Command, control: &Path) -> io::Result<()> {

@@ -1,8 +1,8 @@
 //! Keeps what Go and Cargo compile in one directory each, for the next run of the job (docs/adr/0091).
 //!
 //! Cargo's directory is restored by its wrapper, which is another process than the init. So each directory has a
-//! note in the control directory. Its lines are the tool, the object, the directory, the job's temporary directory,
-//! the base, and then the restored files.
+//! note in the control directory. Its lines are the tool, the object, the directory, the base, and then the restored
+//! files.
 
 pub(super) mod cargo;
 mod elf;
@@ -16,9 +16,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::archive;
 use super::build_cache::{BuildCache, warn};
 use super::step::{Step, digest};
+use super::{Ending, archive};
 
 const NOTE_PREFIX: &str = "kept-directory-";
 /// The age of all restored files. Go renews the time of a file that it uses only if that is over an hour old.
@@ -48,7 +48,7 @@ impl KeptDirectory<'_> {
         self.write_note(step, control, || fetch().unwrap_or_default())
     }
 
-    /// Has the directory stored when the job succeeds, but restores nothing.
+    /// Has the directory stored when the job ends, but restores nothing.
     fn keep(&self, step: &Step, control: &Path) -> io::Result<()> {
         self.write_note(step, control, Vec::new)
     }
@@ -76,8 +76,7 @@ impl KeptDirectory<'_> {
         if !step.may_save() {
             return Ok(());
         }
-        let paths =
-            [self.path, &step.temp, self.base].into_iter().chain(restored.iter().map(PathBuf::as_path));
+        let paths = [self.path, self.base].into_iter().chain(restored.iter().map(PathBuf::as_path));
         let paths = Vec::from_iter(paths.map(Path::to_string_lossy)).join("\n");
         writeln!(note, "{}\n{}\n{paths}", self.tool, self.object())
     }
@@ -107,26 +106,34 @@ fn forget(control: &Path, tool: &str, directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Call only after a job has succeeded. A tool that was stopped may leave half a file.
-pub fn store_all(control: &Path) {
+/// A tool that was stopped does no harm: Go writes an action after its output, and Cargo's wrapper its checksum last.
+pub fn store_all(control: &Path, ending: Ending) {
     for entry in fs::read_dir(control).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(NOTE_PREFIX)
-            && let Err(error) = store(&entry.path())
+            && let Err(error) = store(&entry.path(), ending)
         {
             warn("keep a compiler's directory", &error);
         }
     }
 }
 
-fn store(note: &Path) -> io::Result<()> {
+fn store(note: &Path, ending: Ending) -> io::Result<()> {
     let text = fs::read_to_string(note)?;
     let lines = Vec::from_iter(text.lines());
-    let [tool, object, directory, temp, base, ref restored @ ..] = lines[..] else { return Ok(()) };
+    let [tool, object, directory, base, ref restored @ ..] = lines[..] else { return Ok(()) };
     let directory = Path::new(directory);
     let used_since = note.metadata()?.modified()? - RESTORED_AGE / 2;
+    let kept_since = match ending {
+        Ending::Succeeded => used_since,
+        // Most runs store a fallback only if there is none, so it must be complete.
+        Ending::Failed if tool == go::FALLBACK => return Ok(()),
+        // The steps that did not run may need the rest.
+        Ending::Failed => SystemTime::UNIX_EPOCH,
+    };
+
     let mut files = match tool {
-        cargo::TOOL => cargo::select(directory, used_since)?,
-        _ => go::select(directory, used_since)?,
+        cargo::TOOL => cargo::select(directory, kept_since)?,
+        _ => go::select(directory, kept_since)?,
     };
     files.retain(|(path, _)| base.is_empty() || !Path::new(base).join(path).exists());
     let mut restored: HashSet<&Path> = restored.iter().map(Path::new).collect();
@@ -138,5 +145,5 @@ fn store(note: &Path) -> io::Result<()> {
     if archive::size(&new) < archive::size(&files) / NEW_SHARE {
         return Ok(());
     }
-    archive::store(object, directory, files, Path::new(temp))
+    archive::store(object, directory, files)
 }
