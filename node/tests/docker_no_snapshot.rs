@@ -70,8 +70,10 @@ async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
 async fn failed_snapshot_is_tried_again_when_the_base_changes_its_lock_file() {
     let project = Project::reusing(&WORKFLOW.replace("on: push", "on: pull_request"), |_| {}).await;
     let team = &project.team;
+    team.set("repo edit team/demo --build-merge true").await;
     project.commit("more", "cat .git/HEAD");
-    team.commit_at("refs/pull/7/head", "a change");
+    let head = team.commit_at("refs/pull/7/head", "a change");
+    team.in_git(&["update-ref", "refs/heads/topic", &head]);
     let propose = async || team.run("pull_request", &team.pull_request(7, "team/demo")).await;
 
     assert_eq!(project.builder(&propose().await).await.run["outcome"], "failed");
