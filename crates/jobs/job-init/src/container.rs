@@ -118,15 +118,15 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
     if let Some(meter) = meter {
         meter.finish();
     }
-    let is_cancelled = job.shared.lock().cancelled;
+    let is_cancelled = || job.shared.lock().cancelled;
     if let Ok(has_succeeded) = result
-        && !is_cancelled
+        && !is_cancelled()
     {
         let ending = if has_succeeded { compilers::Ending::Succeeded } else { compilers::Ending::Failed };
         container.downloads.keep(ending);
         compilers::kept::store_all(&job.control, ending);
     }
-    docker::stop(is_cancelled);
+    docker::stop(is_cancelled());
     Ok(if result? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
