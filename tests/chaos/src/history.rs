@@ -41,9 +41,10 @@ impl History {
     }
 
     fn has_succeeded(&self, container: &Container) -> bool {
-        let page = self.views.first().and_then(|view| view.attempts.get(container.job()));
-        let mut attempts = page.and_then(|page| page["items"].as_array()).into_iter().flatten();
-        attempts.any(|attempt| attempt["id"] == container.attempt && attempt["outcome"] == "succeeded")
+        let attempts = self.views.first().and_then(|view| view.attempts_of(container.job()));
+        attempts.iter().flatten().any(|attempt| {
+            attempt.id == container.attempt && attempt.outcome.as_deref() == Some("succeeded")
+        })
     }
 
     fn printed_end(&self, container: &Container) -> Option<Nanos> {
@@ -301,6 +302,14 @@ pub struct View {
     pub attempts: BTreeMap<String, Value>,
     /// The last applied log entry, and the hash of the state after it.
     pub state: (u64, String),
+}
+
+impl View {
+    /// Returns a job's attempts, oldest first. None if the response is missing or unreadable.
+    #[must_use]
+    pub fn attempts_of(&self, job: &str) -> Option<Vec<Attempt>> {
+        serde_json::from_value(self.attempts.get(job)?["items"].clone()).ok()
+    }
 }
 
 /// The output of an attempt, read at the end.

@@ -54,9 +54,8 @@ impl<'a> Facts<'a> {
         if let Some(view) = history.views.first() {
             let run = |value: &serde_json::Value| serde_json::from_value::<Run>(value.clone()).ok();
             runs = view.runs.iter().filter_map(|(id, value)| Some((id.clone(), run(value)?))).collect();
-            let of_job = |value: &serde_json::Value| serde_json::from_value(value["items"].clone()).ok();
-            let all = view.attempts.iter();
-            attempts = all.filter_map(|(job, value)| Some((job.clone(), of_job(value)?))).collect();
+            let jobs = view.attempts.keys();
+            attempts = jobs.filter_map(|job| Some((job.clone(), view.attempts_of(job)?))).collect();
         }
         Self { history, runs, attempts, kinds, by_key, cancelled, containers }
     }

@@ -254,11 +254,17 @@ impl BuildCache {
 
         let segment = self.catalog.lock().add_segment(Content::Draft(Arc::clone(&file)));
         self.catalog.lock().insert(key, segment, object);
-        self.close(&mut Some((segment, Draft::of_object(file, key, object))));
+        self.enqueue(segment, Draft::of_object(file, key, object));
     }
 
     fn close(&self, open: &mut Option<(SegmentId, Draft)>) {
-        self.waiting.lock().extend(open.take().map(|(segment, draft)| (segment, Arc::new(draft))));
+        if let Some((segment, draft)) = open.take() {
+            self.enqueue(segment, draft);
+        }
+    }
+
+    fn enqueue(&self, segment: SegmentId, draft: Draft) {
+        self.waiting.lock().push_back((segment, Arc::new(draft)));
         self.closed.notify_one();
     }
 
