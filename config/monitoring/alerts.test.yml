@@ -472,18 +472,6 @@ tests:
         eval_time: 22m
         exp_samples: [{ value: 1 }]
 
-  - name: TroupeHistoryShortened
-    interval: 1m
-    input_series:
-      - { series: 'troupe_history_early_removals_total{job="troupe",instance="a"}', values: 0x20 1x40 }
-    promql_expr_test:
-      - expr: count_over_time(ALERTS{alertname="TroupeHistoryShortened",alertstate="firing"}[1h])
-        eval_time: 20m
-        exp_samples: []
-      - expr: count(ALERTS{alertname="TroupeHistoryShortened",alertstate="firing"})
-        eval_time: 22m
-        exp_samples: [{ value: 1 }]
-
   - name: TroupeTaskFailing
     interval: 1m
     input_series:

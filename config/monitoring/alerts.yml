@@ -201,13 +201,6 @@ groups:
           summary: "{{ $labels.instance }} has less than 1 GiB of free disk space"
           description: Free space now. Below raft.min_free_mib, the node refuses new work.
 
-      - alert: TroupeHistoryShortened
-        expr: increase(troupe_history_early_removals_total[1d]) > 0
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} removed old runs or their output early, because its disk is too small"
-          description: Give the peer more disk space, or set storage.bucket. See what went with `troupe audit`.
-
       - alert: TroupeCopiesMissing
         expr: troupe_storage_blobs{state="under_replicated"} > 0 and on (job, instance) troupe_raft_leader == 1
         for: 30m

@@ -13,12 +13,13 @@ use std::time::Duration;
 use api::dto::{CreatedToken, NewToken};
 use api::{Code, Problem};
 use common::tasks::{Task, TaskBoard};
-use domain::NodeId;
+use domain::{CaMark, NodeId};
 use raft_store::Store;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
+use transport::Identity;
 
 const NAME: &str = "admin.sock";
 const MAX_MESSAGE_BYTES: u64 = 16 * 1024;
@@ -51,7 +52,13 @@ impl AdminSocket {
     }
 
     /// Runs until the future is dropped.
-    pub(crate) async fn serve(self: Arc<Self>, store: Store, node: NodeId, board: TaskBoard) {
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        store: Store,
+        node: NodeId,
+        identity: Identity,
+        board: TaskBoard,
+    ) {
         loop {
             let accepted = self.listener.accept().await;
             board.record_for(Task::Listeners, "admin.sock", &accepted);
@@ -59,19 +66,19 @@ impl AdminSocket {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            if let Err(error) = answer(stream, &store, node).await {
+            if let Err(error) = answer(stream, &store, node, CaMark::of(identity.ca_fingerprint())).await {
                 tracing::warn!(%error, "cannot answer a request for a local token");
             }
         }
     }
 }
 
-async fn answer(mut stream: UnixStream, store: &Store, node: NodeId) -> io::Result<()> {
+async fn answer(mut stream: UnixStream, store: &Store, node: NodeId, mark: CaMark) -> io::Result<()> {
     let user = stream.peer_cred()?.uid();
     let request: NewToken = tokio::time::timeout(REQUEST_TIMEOUT, receive(&mut stream)).await??;
     // The modes of the socket and its directory keep others out too, unless somebody has widened them.
     let answer = if user == 0 || user == rustix::process::geteuid().as_raw() {
-        api::local_token::create(store, node, request).await
+        api::local_token::create(store, node, mark, request).await
     } else {
         Err(Problem::new(Code::Forbidden, "only root and the node's own user may create a local token"))
     };

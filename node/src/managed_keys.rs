@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
 use raft_store::{ClusterKeys, KeySource};
+use tokio::sync::watch;
 use traced::blocking;
 use transport::Files;
 use transport::ca::Signer;
 
-use crate::config::Config;
+use crate::config::{Config, Role};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -36,33 +37,48 @@ pub(crate) fn source(config: &Config) -> KeySource {
     })
 }
 
+/// Returns the file in which the node keeps a certificate and key for HTTPS, if it issues them itself.
+pub(crate) fn https_file(Config { node, cluster, http, .. }: &Config) -> Option<PathBuf> {
+    let issues_one = node.role == Role::Peer && cluster.manages_keys && !http.is_tls();
+    issues_one.then(|| cluster.cert.with_extension("https.pem"))
+}
+
 #[derive(Clone)]
 pub(crate) struct CertificateRenewal {
     pub(crate) files: Files,
     pub(crate) ca_key: PathBuf,
+    pub(crate) https_file: Option<PathBuf>,
+    pub(crate) hosts: Vec<String>,
     pub(crate) tasks: TaskBoard,
 }
 
 impl CertificateRenewal {
-    /// Only replaces the file. The node notices that like any other new certificate.
+    /// Only replaces the files. The node notices that like any other new certificate.
     pub(crate) async fn renew_if_due(&self) {
-        let Self { files, ca_key, tasks } = self.clone();
-        let renew = move || {
-            let new = Signer::load(&files.ca, &ca_key)
-                .and_then(|signer| signer.renew(&files))
-                .map_err(io::Error::other)?;
-            new.map(|certificate| replace_file(&files.cert, &certificate, 0o644)).transpose()
-        };
-        let renewed = blocking(renew).await;
-        tasks.record(Task::CertificateRenewal, &renewed);
-        if let Ok(Some(())) = renewed {
-            tracing::info!("renewed the node's certificate");
-        }
+        let renewal = self.clone();
+        let renewed = blocking(move || renewal.renew_files()).await;
+        self.tasks.record(Task::CertificateRenewal, &renewed);
     }
 
-    pub(crate) async fn repeat(self) {
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+    fn renew_files(&self) -> io::Result<()> {
+        let signer = Signer::load(&self.files.ca, &self.ca_key).map_err(io::Error::other)?;
+        if let Some(certificate) = signer.renew(&self.files).map_err(io::Error::other)? {
+            replace_file(&self.files.cert, &certificate, 0o644)?;
+            tracing::info!("renewed the node's certificate");
+        }
+
+        let Some(path) = &self.https_file else { return Ok(()) };
+        let current = fs::read(path).unwrap_or_default();
+        if let Some(text) = signer.renew_for_https(&current, &self.hosts).map_err(io::Error::other)? {
+            replace_file(path, &text, 0o600)?;
+            tracing::info!(hosts = ?self.hosts, "issued a certificate for HTTPS");
+        }
+        Ok(())
+    }
+
+    /// Also looks after each of `reloads`, which may have brought a new CA.
+    pub(crate) async fn repeat(self, mut reloads: watch::Receiver<()>) {
+        while !matches!(tokio::time::timeout(CHECK_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
             self.renew_if_due().await;
         }
     }

@@ -267,3 +267,53 @@ async fn workflow_beyond_the_limit_on_followers_fails() {
     );
     world.team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_workflow_keeps_a_pull_request_pending_until_somebody_approves() {
+    let world =
+        World::start("on: pull_request\njobs: { test: { runs-on: linux, steps: [run: exit 1] } }").await;
+    let team = &world.team;
+    team.in_git(&["checkout", "-q", "--detach"]);
+    team.in_git(&["mv", ".github/workflows/ci.yml", ".github/workflows/ci.yml.new"]);
+    let propose = |note: &str| {
+        let commit = team.git.commit("NOTE", note).unwrap();
+        for name in ["refs/pull/7/head", TOPIC] {
+            team.in_git(&["update-ref", name, &commit]);
+        }
+        commit
+    };
+
+    let first = propose("first");
+    let runs = team.send("pull_request", &team.pull_request(7, "team/demo")).await;
+    assert_eq!(world.shown(&first, "troupe").await.state, "pending");
+    team.set(&format!("run approve {}", runs[0])).await;
+    team.node.finished(&runs[0]).await;
+    assert_eq!(world.shown(&first, "troupe").await.state, "success");
+
+    let second = propose("second");
+    world.announce("synchronize").await;
+    assert_eq!(world.shown(&second, "troupe").await.state, "success");
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_review_of_a_bot_blocks_no_merge() {
+    let world = World::start(&format!("on: pull_request\n{PASSES}")).await;
+    let team = &world.team;
+    team.git.commit(".github/workflows/label.yml", &format!("on: pull_request_review\n{PASSES}")).unwrap();
+    let commit = world.propose("change");
+    world.announce("opened").await;
+
+    let mut review = team.pull_request(7, "team/demo");
+    review["action"] = "submitted".into();
+    review["review"] = json!({ "state": "commented", "commit_id": commit });
+    review["sender"]["login"] = "Copilot".into();
+    let run = team.send("pull_request_review", &review).await.remove(0);
+    assert_eq!(team.node.get(&format!("/v1/runs/{run}")).await.1["needs_approval"], true);
+    assert_eq!(world.shown(&commit, "troupe").await.state, "success");
+
+    team.set(&format!("run cancel {run}")).await;
+    team.node.finished(&run).await;
+    assert_eq!(world.shown(&commit, "troupe").await.state, "success");
+    world.team.node.stop().await;
+}

@@ -82,7 +82,7 @@ async fn environment_secrets_reach_only_approved_jobs_and_are_dropped_when_the_c
     let run = node.run_until(|run| run["outcome"].is_string()).await;
     assert_eq!(run["outcome"], "succeeded", "{run:#}");
 
-    let moved = json!({ "clone_url": "https://elsewhere.example/demo.git" });
+    let moved = json!({ "clone_url": "https://elsewhere.example/demo.git", "replace": true });
     let (_, answer) = node.put("/v1/repos/demo", moved).await;
     assert_eq!(answer["dropped_secrets"], json!(["KEY", "Live/DEPLOY", "Live/KEY"]), "{answer}");
     assert_eq!(node.get("/v1/repos/demo/secrets").await.1, json!({ "names": [] }));

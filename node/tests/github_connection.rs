@@ -154,9 +154,10 @@ jobs:
     runs-on: linux
     steps:
       - uses: actions/checkout@v4
+      - { uses: actions/checkout@v6, with: { path: newer } }
       - run: |
-          in_git() { git config --get-regexp extraheader | sed 's/.* //' | base64 -d | cut -d: -f2; }
-          until [ \"$(in_git)\" != \"$FIRST\" ]; do sleep 0.1; done
+          in_git() { git -C \"${1:-.}\" config --get-regexp extraheader | sed 's/.* //' | base64 -d | cut -d: -f2; }
+          until [ \"$(in_git)\" != \"$FIRST\" ] && [ \"$(in_git newer)\" = \"$(in_git)\" ]; do sleep 0.1; done
           echo \"in git: $(in_git)\"; printf %s \"$FIRST\" >first
       - run: |
           test \"$FIRST\" != \"$(cat first)\" && test '${{ secrets.GITHUB_TOKEN }}' = \"$FIRST\" && echo \"later: $FIRST\"";

@@ -286,22 +286,43 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_option_serves_https_to_the_command_line() {
-    let mut machine = Machine::new(1);
+async fn new_node_serves_https_that_its_tokens_and_links_trust() {
+    let [mut machine, elsewhere] = [1, 2].map(Machine::new);
     assert_has(&machine.run("init HERE --https=missing.pem").await.stderr, &["cannot find the file"]);
-    let (certificate, key) = transport::ca::self_signed("other.example").unwrap();
-    let other = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&other, certificate + &key).unwrap();
-    let refused = machine.run(&format!("init HERE --https={}", other.path().display())).await;
+    let other = tempfile::tempdir().unwrap();
+    transport::ca::init(other.path()).unwrap();
+    let files = transport::ca::issue(other.path(), other.path(), &"other".parse().unwrap(), 90).unwrap();
+    fs::write(&files.cert, [&files.cert, &files.key].map(|path| fs::read(path).unwrap()).concat()).unwrap();
+    let refused = machine.run(&format!("init HERE --https={}", files.cert.display())).await;
     assert_has(&refused.stderr, &["has no certificate for"]);
-    machine.start("init --https").await;
-    let job = machine.run("submit --follow true").await;
-    assert_eq!(job.code, 0, "{}", job.stderr);
-    let certificate =
-        reqwest::Certificate::from_pem(machine.read("https-self-signed.pem").as_bytes()).unwrap();
+
+    machine.start("init").await;
+    let url = format!("https://{}:7070", machine.ip);
+    let created = machine.run("token create script --right read").await.text();
+    for token in [&machine.read("data/admin-token"), &created] {
+        let listed = elsewhere.run(&format!("runs --addr {url} --token {}", token.trim())).await;
+        assert_eq!(listed.code, 0, "{}", listed.stderr);
+    }
+
+    // The token of another cluster, or of an earlier release, is not sent unless the link has the mark.
+    let unmarked = format!("troupe_{}", "1".repeat(64));
+    assert_has(
+        &elsewhere.run(&format!("runs --addr {url} --token {unmarked}")).await.stderr,
+        &["UnknownIssuer"],
+    );
+    let mark = domain::CaMark::in_token(created.trim()).unwrap();
+    let sent = elsewhere.run(&format!("runs --addr {url}#{mark} --token {unmarked}")).await;
+    assert_has(&sent.stderr, &["token"]);
+    assert!(!sent.stderr.contains("UnknownIssuer"), "{}", sent.stderr);
+
+    // Other programs need only the CA. A restart keeps the certificate, so that browsers do not warn again.
+    let certificate = machine.read("node.https.pem");
+    machine.kill().await;
+    machine.start("init").await;
+    assert_eq!(machine.read("node.https.pem"), certificate);
+    let ca = reqwest::Certificate::from_pem(machine.read("ca.pem").as_bytes()).unwrap();
     rustls::crypto::ring::default_provider().install_default().unwrap();
-    let client = reqwest::Client::builder().no_proxy().tls_certs_only([certificate]).build().unwrap();
-    let ready = client.get(format!("https://{}:7070/readyz", machine.ip)).send().await.unwrap();
-    assert_eq!(ready.status(), 200);
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([ca]).build().unwrap();
+    assert_eq!(client.get(format!("{url}/readyz")).send().await.unwrap().status(), 200);
     machine.kill().await;
 }

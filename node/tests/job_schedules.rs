@@ -9,7 +9,7 @@ use crate::project_support::assert_has;
 use crate::support::Alone;
 
 /// Proposes a time of the schedule `nightly`, as each leader's timer does.
-async fn tick(node: &Alone, due: Timestamp) -> Reply {
+pub async fn tick(node: &Alone, due: Timestamp) -> Reply {
     let run = RunId::from_parts(node.store().state().now, rand::random());
     let tick = TickJobSchedule { name: "nightly".into(), due, run, max_open_jobs: 100 };
     let committed = node.store().propose(tick.into()).await.unwrap();

@@ -109,6 +109,7 @@ mod run_order;
 mod run_origins;
 mod run_support;
 mod runs_on;
+mod safe_defaults;
 mod scheduled_backups;
 mod search;
 mod secrets;

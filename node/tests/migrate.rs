@@ -60,9 +60,8 @@ async fn start() -> OnGitHub {
         ..Actions::default()
     };
     world.forge.change_repo(world.id, |repo| repo.actions = actions).unwrap();
-    world.forge.set_app_permissions(
-        json!({ "metadata": "read", "contents": "write", "checks": "write", "statuses": "write" }),
-    );
+    world.forge.grant_to_app("contents", "write");
+    world.forge.grant_to_app("administration", "read");
     world
 }
 

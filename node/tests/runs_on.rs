@@ -95,3 +95,19 @@ fn nearest_label_keeps_the_system_the_processor_and_the_release() {
         assert_eq!(found.as_ref().map(|(_, nearest)| nearest.as_str()), wanted, "{label}");
     }
 }
+
+#[test]
+fn pattern_maps_no_label_of_another_system_or_processor() {
+    let mut policy = domain::Policy::default();
+    for (pattern, label) in [("*", "linux"), ("macos-15", "linux"), ("*-arm", "arm64")] {
+        let target = domain::RunsOnTarget { labels: [label.to_owned()].into(), ..Default::default() };
+        policy.runs_on.insert(pattern.to_owned(), target);
+    }
+    let is_mapped = |label: &str| policy.runs_on_target(label, domain::Release::SEVENTH).is_some();
+    for label in ["docker", "ubuntu-22.04-8core", "macos-15", "ubuntu-24.04-arm"] {
+        assert!(is_mapped(label), "{label}");
+    }
+    for label in ["windows-latest", "macos-14", "buildjet-4vcpu-arm64", "gpu-large", "windows-11-arm"] {
+        assert!(!is_mapped(label), "{label}");
+    }
+}

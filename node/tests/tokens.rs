@@ -65,6 +65,11 @@ jobs:
       - uses: actions/checkout@v4
         with: { persist-credentials: false, path: other }
       - run: cd other && ! git config --get-regexp extraheader
+      - uses: actions/checkout@v6
+      - run: git push --quiet origin HEAD:refs/notes/second && ! grep -ri extraheader .git
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - run: '! git config --get-regexp extraheader'
 ";
     let server = PrivateGit::start(tags, "x-access-token", "t0ken").unwrap();
     let body = json!({ "clone_url": server.url(), "webhook_secret": SECRET, "token": "t0ken" });
@@ -83,6 +88,9 @@ jobs:
       - uses: actions/checkout@v4
         with: { ssh-key: '${{ secrets.DEPLOY_KEY }}' }
       - run: git tag from-a-job && git push --quiet origin from-a-job
+      - run: |
+          : >\"$(ls \"$RUNNER_TEMP\"/git-credentials-*.hosts)\"
+          git ls-remote origin 2>&1 | grep 'Host key verification failed'
 ";
     let server = SshGit::start(tags).unwrap();
     let key = server.key("right").unwrap();

@@ -16,7 +16,7 @@ jobs:
   deploy: { runs-on: linux, environment: production, steps: [run: echo deployed] }";
 
 /// Connects an identity provider, and returns the token of somebody who has signed in with it.
-async fn person_of(team: &Team, provider: &IdentityProvider, name: &str) -> String {
+pub async fn person_of(team: &Team, provider: &IdentityProvider, name: &str) -> String {
     let body = json!({ "kind": "oidc", "url": provider.url, "groups": ["staff"], "client_id": CLIENT_ID, "client_secret": CLIENT_SECRET });
     assert_eq!(team.node.put("/v1/connections/sso", body).await.0, 201);
     provider.sign_in_as("1", name, &["staff"]);

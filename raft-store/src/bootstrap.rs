@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, Reply, TokenId};
+use domain::{CaMark, ClusterId, Reply, TokenId};
 use openraft::errors::{InitializeError, RaftError};
 use rand::Rng;
 use sha2::{Digest, Sha256};
@@ -256,7 +256,9 @@ impl Bootstrap {
         let path = self.data_dir.join(TOKEN_FILE);
         let disk = Arc::clone(&self.disk);
         let task_path = path.clone();
-        let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &task_path)).await?;
+        let mark = self.connector.transport.ca_mark();
+        let secret =
+            disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &task_path, mark)).await?;
 
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();
@@ -308,17 +310,13 @@ fn random_u128() -> u128 {
     u128::from(Random.next_u64()) << 64 | u128::from(Random.next_u64())
 }
 
-fn new_secret() -> String {
-    format!("troupe_{:032x}{:032x}", random_u128(), random_u128())
-}
-
 /// Returns the admin token's secret from the file, or creates the file. An existing secret is reused, because
 /// an earlier proposal with it may have been committed.
-fn load_or_create_secret(disk: &dyn Disk, path: &std::path::Path) -> io::Result<String> {
+fn load_or_create_secret(disk: &dyn Disk, path: &std::path::Path, mark: CaMark) -> io::Result<String> {
     match atomic_file::read(disk, path) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).trim().to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let secret = new_secret();
+            let secret = mark.token_secret(random_u128());
             atomic_file::write(disk, path, format!("{secret}\n").as_bytes())?;
             Ok(secret)
         }

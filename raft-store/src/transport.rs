@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
+use domain::CaMark;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -36,6 +37,11 @@ pub trait Transport: Debug + Send + Sync {
         expect: Option<&'a str>,
         timeout: Duration,
     ) -> BoxFuture<'a, io::Result<Channel>>;
+
+    /// Returns the mark of the CA that the nodes trust. A transport without certificates has the default one.
+    fn ca_mark(&self) -> CaMark {
+        CaMark::default()
+    }
 }
 
 /// Accepts channels that other nodes open.
@@ -45,6 +51,10 @@ pub trait Listener: Debug + Send {
 }
 
 impl Transport for Dialer {
+    fn ca_mark(&self) -> CaMark {
+        CaMark::of(self.identity().ca_fingerprint())
+    }
+
     fn dial<'a>(
         &'a self,
         addr: &'a str,

@@ -139,7 +139,7 @@ run_company() {
     printf '%s\n' "${settings[@]}" "ROOT_URL = $FORGE" >app.ini
     run_gitea
     create_sources "$1"
-    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:admin", "read:organization", "write:repository", "write:user"]}' | jq -r .sha1 >token
+    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:admin", "write:issue", "read:organization", "write:repository", "write:user"]}' | jq -r .sha1 >token
     echo "$FORGE" >ready
     wait_for "the connection" test -e connected
     for _ in $(seq "$PUSHES"); do

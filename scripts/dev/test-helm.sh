@@ -235,7 +235,7 @@ check_keda() {
     start_job
     for peer in troupe-peer-{0,1,2}.troupe.svc.cluster.local; do
         wait_for "the demand at $peer" matches ".$field == 1" \
-            curl --silent --connect-to "troupe.troupe.svc:7070:$peer:7070" --oauth2-bearer "$(read_secret troupe-tokens keda)" "$url"
+            curl --silent --insecure --connect-to "troupe.troupe.svc:7070:$peer:7070" --oauth2-bearer "$(read_secret troupe-tokens keda)" "$url"
     done
     kubectl scale deployment troupe-worker --replicas 1 >/dev/null
     finish_jobs
@@ -243,7 +243,7 @@ check_keda() {
 }
 
 check_lost_volume() {
-    troupe cluster remove troupe-peer-1 >/dev/null
+    troupe cluster remove troupe-peer-1 --yes >/dev/null
     kubectl create secret generic troupe-join --from-literal "troupe-peer-1=$(troupe token create troupe-peer-1 --right join)" >/dev/null
     kubectl delete pvc/data-troupe-peer-1 pod/troupe-peer-1 --timeout 2m >/dev/null
     wait_for "three voters" has_three_voters

@@ -8,5 +8,5 @@ pub mod requests;
 mod uplink;
 pub mod view;
 
-pub use hub::{Hub, HubParts};
+pub use hub::{Hub, HubParts, ServeHttp};
 pub use uplink::{LinkStatus, LocalServices, Uplink};

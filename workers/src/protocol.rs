@@ -36,6 +36,9 @@ pub enum Purpose {
     Sources(git::RelayRequest),
     /// Requests to the API and the pages, which need their own tokens.
     Http,
+    /// Like `Http`, but the worker has not vouched for the connection: it is still encrypted, or has crossed a
+    /// network in the clear.
+    RawHttp,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

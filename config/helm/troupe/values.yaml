@@ -7,7 +7,7 @@ imagePullSecrets: []
 # A Secret with ca.pem, ca-key.pem, secrets.key and admin-token. If empty, the chart creates one and keeps it.
 existingSecret: ""
 
-# The Service for pages, the API and webhooks: plain HTTP on port 7070.
+# The Service for pages, the API and webhooks: HTTPS on port 7070.
 serviceType: ClusterIP
 
 peers:

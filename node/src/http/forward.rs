@@ -8,6 +8,7 @@ use std::time::Duration;
 use actors::fitness::Obstacle;
 use actors::health::{ActorProblem, StatusBoard};
 use api::operations::probes::{TAKES_NO_WORK, UNSUPERVISED, no_work_response};
+use api::request::Channel;
 use api::{Code, Problem};
 use domain::Release;
 use hyper_util::rt::TokioIo;
@@ -17,6 +18,8 @@ use tokio::io::{
 use warp::Reply as _;
 use workers::Uplink;
 use workers::protocol::Purpose;
+
+use super::exposed;
 
 /// Enough for the method and the path of a probe.
 const MAX_START_BYTES: u64 = 64;
@@ -52,6 +55,7 @@ impl Forwarder {
     pub(super) async fn serve(
         &self,
         client: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        channel: Channel,
         timeout: Duration,
     ) -> io::Result<()> {
         let (reader, mut writer) = tokio::io::split(client);
@@ -61,11 +65,12 @@ impl Forwarder {
             .await??;
         let path = start.split(|byte| b" ?".contains(byte)).nth(1).unwrap_or_default();
         let mut reader = start.as_slice().chain(reader);
+        let purpose = if channel == Channel::Exposed { Purpose::RawHttp } else { Purpose::Http };
         let decision = match path {
             b"/healthz" if self.actors.is_supervised() => Ok(()),
             b"/healthz" => Err(NotReady::Unsupervised),
             b"/readyz" => (self.readiness)(),
-            _ => match self.uplink.open(&Purpose::Http).await {
+            _ => match self.uplink.open(&purpose).await {
                 Err(error) => Err(NotReady::NoPeer(error)),
                 Ok(link) => {
                     let (mut answers, mut requests) = tokio::io::split(link.stream);
@@ -84,14 +89,16 @@ impl Forwarder {
             },
         };
         let answer = hyper::service::service_fn(|_| {
-            std::future::ready(Ok::<_, Infallible>(match &decision {
+            let mut response = match &decision {
                 Ok(()) if path == b"/healthz" => "ok\n".into_response(),
                 Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
                 Err(
                     why @ (NotReady::NotRegistered | NotReady::UnsupportedRelease(_) | NotReady::Unfit(_)),
                 ) => no_work_response(why.to_string()),
                 Err(why) => api::response::problem(Problem::new(Code::Unavailable, why.to_string())),
-            }))
+            };
+            exposed::mark(channel, response.headers_mut());
+            std::future::ready(Ok::<_, Infallible>(response))
         });
         let client = TokioIo::new(tokio::io::join(reader, writer));
         let served =

@@ -4,6 +4,7 @@ mod accept;
 mod access_log;
 mod activity;
 mod bodies;
+mod exposed;
 mod forward;
 mod metrics_page;
 mod protocols;
@@ -28,7 +29,7 @@ use warp::path::FullPath;
 use warp::reply::Response;
 
 use access_log::AccessEntry;
-use api::request::{Request, boxed};
+use api::request::{Channel, Request, boxed};
 use api::{Api, Problem};
 use protocols::{RequestService, Site};
 
@@ -41,6 +42,7 @@ pub struct Routes {
     api: Arc<Api>,
     metrics: Arc<RequestMetrics>,
     has_access_log: bool,
+    channel: Channel,
     pub hook: Arc<OnceLock<RequestHook>>,
 }
 
@@ -51,14 +53,20 @@ impl Routes {
             api: Arc::new(api),
             metrics: Arc::new(RequestMetrics::new()),
             has_access_log: log.access,
+            channel: Channel::Exposed,
             hook: Arc::default(),
         }
+    }
+
+    /// Returns the routes for one connection.
+    fn over(self, channel: Channel) -> Self {
+        Self { channel, ..self }
     }
 }
 
 impl Site for Routes {
     fn service(self, peer: SocketAddr) -> impl RequestService {
-        let Self { api, metrics, has_access_log, hook } = self;
+        let Self { api, metrics, has_access_log, channel, hook } = self;
         let query = warp::query::raw().or(warp::any().map(String::new)).unify();
         let filter = warp::any()
             .and(warp::method())
@@ -74,7 +82,7 @@ impl Site for Routes {
                 let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
                 let prefix_length = path.as_str().len() - own_path.len();
                 let request = Request::new(method.clone(), own_path, &query, headers, boxed(body))
-                    .map(|request| request.with_peer(peer.ip(), &api.http.proxies));
+                    .map(|request| request.with_peer(peer.ip(), &api.http.proxies).over(channel));
                 let hook = hook.get().map(|hook| hook());
                 // Each layer of warp and hyper would copy this large future if it were not boxed.
                 async move {
@@ -85,7 +93,16 @@ impl Site for Routes {
                     // Use an error-level span, so that warnings still carry the id when `log.level` is
                     // "warn".
                     let span = tracing::error_span!("request", request_id = %id);
-                    let mut response = route(&api, request).instrument(span).await;
+                    let mut response = match request {
+                        Err(problem) => api::response::problem(problem),
+                        Ok(request) if channel == Channel::Exposed => {
+                            let separator = if query.is_empty() { "" } else { "?" };
+                            let target = format!("{}{separator}{query}", path.as_str());
+                            Box::pin(exposed::route(&api, request, &target, peer.ip())).instrument(span).await
+                        }
+                        Ok(request) => route(&api, request).instrument(span).await,
+                    };
+                    exposed::mark(channel, response.headers_mut());
                     add_headers(&api, &id, response.headers_mut());
                     let status = response.status();
                     let duration = started.elapsed();
@@ -115,11 +132,8 @@ impl Site for Routes {
     }
 }
 
-async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
-    let mut request = match request {
-        Ok(request) => request.with_memory_budget(&api.body_memory),
-        Err(problem) => return api::response::problem(problem),
-    };
+async fn route(api: &Arc<Api>, request: Request) -> Response {
+    let mut request = request.with_memory_budget(&api.body_memory);
     api.catch_up_for(&mut request).await;
     let may_be_stale = request.may_be_stale;
 

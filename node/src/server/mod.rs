@@ -86,6 +86,8 @@ impl Server {
         let renewal = config.cluster.manages_keys.then(|| CertificateRenewal {
             files: certificate_files(config),
             ca_key: config.cluster.ca_key.clone(),
+            https_file: managed_keys::https_file(config),
+            hosts: config.http.hosts(),
             tasks: board.clone(),
         });
         // The certificate may have expired while the machine was off.
@@ -161,7 +163,8 @@ impl Server {
         let trace_destination = trace_destination.filter(|_| !is_drill);
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
-            services.add("renewal", move || renewal.clone().repeat());
+            let reloads = identity.reloads();
+            services.add("renewal", move || renewal.clone().repeat(reloads.clone()));
         }
         let actor_links = store.members_only(actor_links);
         let bulk_links = store.members_only(bulk_links);
@@ -170,7 +173,13 @@ impl Server {
         let base_url = config.http.base_url(&advertised);
         let exporter = trace_destination
             .map(|to| TraceExporter::new(to, store.clone(), base_url.clone(), board.clone()));
-        let notify = notify::Settings { base_url, vault: vault.clone(), mailer, ..Default::default() };
+        let notify = notify::Settings {
+            base_url,
+            http_port: http_addr.port(),
+            vault: vault.clone(),
+            mailer,
+            ..Default::default()
+        };
         let access = PeerAccess {
             store: store.clone(),
             cluster_addr,
@@ -243,7 +252,8 @@ impl Server {
         };
         let routes = Routes::new(api, &config.log);
         let request_hook = Arc::clone(&routes.hook);
-        let serve_http = crate::http::serve_links(&config.http, routes.clone(), shutdown.clone());
+        let serve_http =
+            crate::http::serve_links(&config.http, process.shown.clone(), routes.clone(), shutdown.clone());
         let gateway = actors.gateway().clone();
         let settings = config.settings_for_workers();
         let hub = Hub::new(HubParts {
@@ -352,10 +362,11 @@ fn serve_admin_socket(process: &Process, store: Store) {
     };
 
     let node = process.node;
+    let identity = process.identity.clone();
     let board = process.board.clone();
-    process
-        .services
-        .add("admin socket", move || Arc::clone(&socket).serve(store.clone(), node, board.clone()));
+    process.services.add("admin socket", move || {
+        Arc::clone(&socket).serve(store.clone(), node, identity.clone(), board.clone())
+    });
 }
 
 /// The hub is weak, because it holds the gateway that holds this handler.

@@ -19,8 +19,9 @@ use transport::{Files, HttpsCertificate, Identity};
 use super::error::Error;
 use super::services::Services;
 use crate::config::{Config, OnStop, Role};
+use crate::http::tls::Certificate;
 use crate::http::{Destination, MetricsPage};
-use crate::{proofs, telemetry};
+use crate::{managed_keys, proofs, telemetry};
 
 const ANNOUNCEMENT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long in-flight requests may take to finish when the node stops.
@@ -34,7 +35,10 @@ pub struct Process {
     pub(super) http_addr: SocketAddr,
     pub(super) data_dir: PathBuf,
     pub(super) identity: Identity,
+    /// The certificate of `http.cert`.
     pub(super) https: Option<HttpsCertificate>,
+    /// What the HTTP port shows. A worker has only that of `http.cert`.
+    pub(super) shown: Option<Certificate>,
     /// Wakes the watchers of certificates and keys.
     pub(super) reloads: Vec<Arc<Notify>>,
     pub(super) services: Services,
@@ -63,7 +67,10 @@ impl Process {
 
         let services = Services::start();
         let mut reloads = vec![watch_identity(identity.clone(), &services, board.clone())];
-        reloads.extend(https.clone().map(|https| watch_https_certificate(https, &services, board.clone())));
+        let file = https.clone().or_else(|| load_own_https_certificate(config));
+        reloads.extend(file.clone().map(|file| watch_https_certificate(file, &services, board.clone())));
+        let of_node = (!identity.is_worker()).then(|| Certificate::Node(identity.clone()));
+        let shown = file.map(Certificate::File).or(of_node);
         let results = board.clone();
         services.add("file proof", move || proofs::prove_files(results.clone()));
 
@@ -76,6 +83,7 @@ impl Process {
                 data_dir,
                 identity,
                 https,
+                shown,
                 reloads,
                 services,
                 board,
@@ -91,10 +99,10 @@ impl Process {
     }
 
     pub(super) fn serve_http(&self, config: &Config, listener: TcpListener, to: Destination) {
-        let https = self.https.clone();
+        let shown = self.shown.clone();
         let stop = self.services.shutdown.clone();
         let board = self.board.clone();
-        let serve = crate::http::serve(listener, https, config.http.clone(), to, stop, SHUTDOWN_GRACE, board);
+        let serve = crate::http::serve(listener, shown, config.http.clone(), to, stop, SHUTDOWN_GRACE, board);
         self.services.add_listener("http port", serve);
     }
 }
@@ -245,6 +253,12 @@ pub(super) fn load_https_certificate(config: &Config) -> Result<Option<HttpsCert
         return Err(Error::HttpsIncomplete);
     }
     http.is_tls().then(|| HttpsCertificate::load(&http.cert, &http.key)).transpose().map_err(Error::Https)
+}
+
+/// Returns None for a node that issues no such certificate, or has failed to. Health reports that failure.
+fn load_own_https_certificate(config: &Config) -> Option<HttpsCertificate> {
+    let path = managed_keys::https_file(config)?;
+    HttpsCertificate::load(&path, &path).ok()
 }
 
 /// Watches the files of the node's certificate for a renewal. Notifying the returned handle forces a reload.

@@ -134,6 +134,7 @@ fn of_job(at: &str, job: &NewJob, jobs: &[NewJob], text: &mut String) {
         Condition::Failure => "failure",
         Condition::Always => "always",
         Condition::Never => "never",
+        Condition::Approval => "approval",
     };
     say(text, at, "name", job.name.as_str());
     say(text, at, "needs", job.needs.iter().map(key).collect::<Vec<_>>());

@@ -62,7 +62,7 @@ def add_people() -> None:
 
 
 def create_connection_token() -> str:
-    scopes = ["write:admin", "read:organization", "write:repository", "write:user"]
+    scopes = ["write:admin", "write:issue", "read:organization", "write:repository", "write:user"]
     return str(call(f"users/{OWNER}/tokens", "POST", {"name": "troupe", "scopes": scopes})["sha1"])
 
 

@@ -62,7 +62,7 @@ def removed_repository_loses_its_secrets_but_not_its_runs(project: Project) -> S
     [run] = project.push("old")
     project.effects(run)
     yield None
-    project.cli("repo remove REPO")
+    project.cli("repo remove REPO --yes")
     project.register(workflow(new=job("true")))
     yield project.effects(run) | {"keeps_secret": "WORD" in project.cli("secret list REPO")}
 

@@ -30,7 +30,7 @@ from harness.sandbox import Sandbox
 
 # Patterns for "CASE: FACT", each with the reason. docs/reference/actions.md and caches.md name them all.
 INTENDED = {
-    r"git config includeif\.": "the token is in .git/config, as up to version 5",
+    r"git config includeif\.": "one pattern includes the token's file at all paths of the checkout",
     r"sparse.*: git (missing objects|config (remote\.origin\.p|core\.repositoryformat))": "the node has all objects at hand",
     r"without cone: git config (extensions\.worktreeconfig|core\.sparsecheckoutcone)": "`git sparse-checkout` sets them",
     r"(tags.*|depth 0): git FETCH_HEAD": "it names the commit, not the first of the fetched refs",

@@ -6,6 +6,8 @@ peers:
   resources: { requests: { cpu: 150m, memory: 256Mi } }
   config: |
     actions = { source = "http://127.0.0.1:9", node_url = "", node_musl_url = "" }
+    # The test plays an Ingress that sends plain HTTP.
+    http.proxies = ["10.244.0.1"]
     image.base = "registry.test:5000/base:1"
     # Development builds that share two cores with Kubernetes miss heartbeats.
     raft = { log_segment_mib = 1, heartbeat_ms = 500, election_ms = 3000 }

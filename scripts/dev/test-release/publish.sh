@@ -61,14 +61,14 @@ http.public_url = "$url"
 runner = { default_image = "jobs:local", reachable = [":7070"] }
 END
     on builder troupe init >/dev/null
-    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:admin", "read:organization", "write:repository", "write:user"]}' |
+    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:admin", "write:issue", "read:organization", "write:repository", "write:user"]}' |
         jq -r .sha1 | on builder tee /token >/dev/null
     on builder troupe connection add forge --kind gitea --url "$FORGE" --token-file /token --group acme
     on builder troupe repo enable acme/troupe
     # For the engine of a job with its own container, the cluster would build the runner image.
     on builder troupe repo add acme/troupe --rootless-docker off
     on builder troupe variable set acme/troupe DEBIAN_IMAGE troupe/debian13:local
-    on builder troupe variable set acme/troupe TROUPE_ADDR "$url"
+    on builder troupe variable set acme/troupe TROUPE_ADDR "https://${url#http://}"
     on builder sh -c 'troupe token create releases --right read | troupe secret set acme/troupe TROUPE_TOKEN'
 }
 

@@ -42,9 +42,10 @@ impl History {
 
     fn has_succeeded(&self, container: &Container) -> bool {
         let attempts = self.views.first().and_then(|view| view.attempts_of(container.job()));
-        attempts.iter().flatten().any(|attempt| {
-            attempt.id == container.attempt && attempt.outcome.as_deref() == Some("succeeded")
-        })
+        attempts
+            .iter()
+            .flatten()
+            .any(|attempt| attempt.id == container.attempt && attempt.outcome.as_deref() == Some("succeeded"))
     }
 
     fn printed_end(&self, container: &Container) -> Option<Nanos> {

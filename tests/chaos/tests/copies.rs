@@ -149,7 +149,7 @@ async fn job_runs_again_if_its_node_is_destroyed_during_the_copy() {
     cluster.heal();
     assert_served(&cluster, &run).await;
     assert_eq!(cluster.nodes[1].get(&format!("/v1/attempts/{run}.0/1")).await["outcome"], "lost");
-    drop(cluster.nodes[1].cli(&["cluster", "remove", "node-1"]).expect_success());
+    drop(cluster.nodes[1].cli(&["cluster", "remove", "node-1", "--yes"]).expect_success());
     until_copied(&cluster).await;
 }
 

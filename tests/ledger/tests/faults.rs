@@ -156,35 +156,36 @@ impl Year {
         own.map(|(_, copies)| copies.size).sum()
     }
 
-    async fn tighten(&mut self, peers: usize) -> Result<TightDisks, Violation> {
-        self.measure_disks(&TightDisks::new(), false).await?;
+    async fn tighten(&mut self, peers: usize) -> TightDisks {
+        self.measure_disks(&TightDisks::new()).await;
         let nodes = self.cluster.peers().into_iter().take(peers).map(|peer| peer.parts().node);
-        Ok(nodes.map(|node| (node, self.bytes_on(node))).collect())
+        nodes.map(|node| (node, self.bytes_on(node))).collect()
     }
 
     pub async fn fill_disks_briefly(&mut self) -> Result<(), Violation> {
         self.count("scratch file");
-        let tight = self.tighten(3).await?;
+        let tight = self.tighten(3).await;
         for _ in 0..5 {
-            self.measure_disks(&tight, false).await?;
+            self.measure_disks(&tight).await;
         }
-        self.measure_disks(&TightDisks::new(), false).await
+        self.measure_disks(&TightDisks::new()).await;
+        self.compare().await
     }
 
     pub async fn shrink_disks(&mut self, peers: usize) -> Result<(), Violation> {
-        let tight = self.tighten(peers).await?;
-        for day in 0..2 {
+        let tight = self.tighten(peers).await;
+        for _ in 0..2 {
             for _ in 0..3 {
-                self.measure_disks(&tight, peers == 3 && day > 0).await?;
+                self.measure_disks(&tight).await;
             }
             self.next_day().await?;
         }
-        self.measure_disks(&TightDisks::new(), false).await?;
+        self.measure_disks(&TightDisks::new()).await;
         self.compare().await
     }
 
     /// Lets an hour pass, and each peer look at its disk. A tight one has room for nine tenths of what it had.
-    async fn measure_disks(&mut self, tight: &TightDisks, may_shorten: bool) -> Result<(), Violation> {
+    async fn measure_disks(&mut self, tight: &TightDisks) {
         self.cluster.pass(HOUR_MILLIS);
         for peer in self.cluster.peers() {
             let node = peer.parts().node;
@@ -201,23 +202,11 @@ impl Year {
             let bytes_before = self.bytes_on(node);
             peer.relieve_disk(space, self.cluster.now()).await.unwrap();
             let after = self.cluster.state();
-            if after.audit.len() > before.audit.len() {
-                if !may_shorten
-                    || !before.is_under_pressure(node)
-                    || !after.caches_to_evict(node, 1).is_empty()
-                {
-                    return Err(Violation::ShortenedWithoutNeed);
-                }
-                self.count("history shortened");
-                let missing = self.ledger.find_missing(&peer, self.cluster.now()).await;
-                self.ledger.named.extend(missing.outputs.into_iter().map(|output| output.mark));
-                self.ledger.deleted_runs.extend(missing.runs);
-            } else if after.caches.len() < before.caches.len() {
+            if after.caches.len() < before.caches.len() {
                 self.count("cache evicted");
             } else if self.bytes_on(node) < bytes_before {
                 self.count("copies moved");
             }
         }
-        Ok(())
     }
 }

@@ -12,7 +12,6 @@ pub enum Violation {
     RunGone { run: RunId },
     OutputGone { mark: String },
     LossNotNamed,
-    ShortenedWithoutNeed,
     DeployedAgain { commit: u64, newest: u64 },
     NumberRepeated { number: u64 },
 }

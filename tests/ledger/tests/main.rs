@@ -40,7 +40,7 @@ async fn play_years(has_bucket: bool) -> BTreeMap<&'static str, u32> {
 #[tokio::test(start_paused = true)]
 async fn year_on_disks_keeps_what_was_acknowledged() {
     let events = play_years(false).await;
-    for event in ["scratch file", "cache evicted", "copies moved", "history shortened"] {
+    for event in ["scratch file", "cache evicted", "copies moved"] {
         assert!(events.contains_key(event), "no {event} in {events:?}");
     }
 }
@@ -66,11 +66,6 @@ async fn ledger_notices_blobs_that_go_before_their_backups() {
         let found = violation_without(Rule::KeptBackups, has_bucket).await;
         assert!(matches!(found, Violation::OutputGone { .. }), "{found:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn ledger_notices_history_that_gives_way_too_soon() {
-    assert_eq!(violation_without(Rule::LastingPressure, false).await, Violation::ShortenedWithoutNeed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -167,22 +167,10 @@ fn output_stays_as_long_as_its_run_if_only_the_time_of_runs_is_chosen() {
 }
 
 #[test]
-fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
+fn history_that_an_earlier_release_has_shortened_is_replayed() {
     let (mut cluster, _, segment) = with_old_run();
-    adopt(&mut cluster, Retention::default());
-    on_day(&mut cluster, 29);
-    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 200).is_empty());
     on_day(&mut cluster, 30);
-    adopt(&mut cluster, Retention { log_days: 91, ..Retention::default() });
-    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 200).is_empty());
-
-    adopt(&mut cluster, Retention::default());
-    assert!(
-        state_machine::history_to_shorten(&cluster.state, domain::NodeId(2), 200).is_empty(),
-        "that frees no room there"
-    );
-    let first = state_machine::history_to_shorten(&cluster.state, NODE, 200);
-    assert_eq!(first, ExpireHistory { segments: Vec::new(), outputs: vec![(segment, OutputKind::Logs)] });
+    let first = ExpireHistory { segments: Vec::new(), outputs: vec![(segment, OutputKind::Logs)] };
     let shorten = RelieveDisk { node: NODE, step: ReliefStep::ShortenHistory(first) };
     cluster.done(RelieveDisk { node: NODE, step: ReliefStep::Warn });
     cluster.refused(shorten.clone());
@@ -190,8 +178,22 @@ fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     cluster.done(shorten);
     let record = cluster.state.audit.get(&cluster.index).unwrap();
     assert_eq!(*record.target, format!("logs of 1 run of 1970-01-01, up to {}", RunId(1)));
-    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 0).is_empty());
-    assert_eq!(state_machine::history_to_shorten(&cluster.state, NODE, 200).segments, [segment]);
+}
+
+#[test]
+fn disk_that_fills_is_seen_days_ahead_and_files_of_jobs_do_not_count() {
+    const HOUR: u64 = 3_600_000;
+    let days_left = |free: fn(u64) -> u64, hours: u64| {
+        let mut samples = cluster_state::DiskSamples::default();
+        (0..=hours).for_each(|hour| samples.add(domain::Timestamp(hour * HOUR), free(hour)));
+        samples.days_left()
+    };
+
+    assert_eq!(days_left(|hour| 192 - hour, 23), None, "it has watched for less than a day");
+    assert_eq!(days_left(|hour| 192 - hour, 48), Some(6));
+    assert_eq!(days_left(|hour| 1000 - hour, 48), None);
+    assert_eq!(days_left(|hour| if hour % 24 < 16 { 200 } else { 1 }, 47), None);
+    assert_eq!(days_left(|hour| if hour < 48 { 192 - hour } else { 900 }, 48), None, "the disk was enlarged");
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Hub {
             Err(refusal) => return send(&mut link.stream, &Err::<(), _>(refusal)).await,
         };
         // Clients of the worker's HTTP port have the limits of the API.
-        if purpose != Purpose::Http {
+        if !matches!(purpose, Purpose::Http | Purpose::RawHttp) {
             worker.paces.links.wait(1).await;
         }
         let pings = match Box::pin(self.admit_process(&worker, &purpose, *boot, link.remote)).await {
@@ -87,7 +87,9 @@ impl Hub {
         let (closed, permit) = match purpose {
             Purpose::Control => replace(&worker.control),
             Purpose::Output => replace(&worker.output),
-            Purpose::Http => (worker.closed.clone(), Some(worker.http_links.try_acquire())),
+            Purpose::Http | Purpose::RawHttp => {
+                (worker.closed.clone(), Some(worker.http_links.try_acquire()))
+            }
             Purpose::Blobs | Purpose::Sources(_) => {
                 (worker.closed.clone(), Some(worker.other_links.try_acquire()))
             }
@@ -103,7 +105,7 @@ impl Hub {
                 Purpose::Output => Box::pin(self.parts.outputs.keep(id, link.stream)).await,
                 Purpose::Blobs => Box::pin(self.serve_blobs(&worker, *link)).await,
                 Purpose::Sources(request) => Box::pin(self.relay_sources(id, &request, link.stream)).await?,
-                Purpose::Http => (self.parts.serve_http)(*link).await,
+                Purpose::Http | Purpose::RawHttp => (self.parts.serve_http)(*link, &purpose).await,
             }
             Ok(())
         };

@@ -42,6 +42,9 @@ const MAX_REPORTED_OBSTACLES: usize = 100;
 /// A link can stay open although nothing passes. Whatever its lease, a worker asks for the time more often.
 const MAX_SILENCE: Duration = Duration::from_secs(15);
 
+/// Serves a connection that a worker's HTTP port passes on.
+pub type ServeHttp = Box<dyn Fn(Link, &crate::protocol::Purpose) -> BoxFuture<'static, ()> + Send + Sync>;
+
 pub struct HubParts {
     pub store: Store,
     pub gateway: Gateway,
@@ -55,7 +58,7 @@ pub struct HubParts {
     pub settings: String,
     /// Says why workers are better off with another peer, if they are.
     pub stall: Box<dyn Fn() -> Option<Obstacle> + Send + Sync>,
-    pub serve_http: Box<dyn Fn(Link) -> BoxFuture<'static, ()> + Send + Sync>,
+    pub serve_http: ServeHttp,
 }
 
 pub struct Hub {

@@ -66,7 +66,7 @@ impl Hub {
                 // `apply` decides, but a process that waits should not add to the log with each try.
                 Purpose::Control => state.check_takeover(worker.id, boot).err().map(|why| why.to_string()),
                 Purpose::Output => Some("another process has linked as this worker".to_owned()),
-                Purpose::Blobs | Purpose::Sources(_) | Purpose::Http => None,
+                Purpose::Blobs | Purpose::Sources(_) | Purpose::Http | Purpose::RawHttp => None,
             };
             if waits.is_some() && *purpose == Purpose::Control {
                 self.announce_successor(worker.id, boot).await;

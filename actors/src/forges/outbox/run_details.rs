@@ -41,7 +41,9 @@ async fn failure_cause(
     let (id, attempt) = failed_attempts.min_by_key(|(_, attempt)| attempt.finished_at)?;
 
     let reading = Box::pin(error_line(state, storage, id));
-    if let Ok(Some(line)) = tokio::time::timeout(LOG_TIMEOUT, reading).await {
+    if state.has_failed_without_secrets(attempt)
+        && let Ok(Some(line)) = tokio::time::timeout(LOG_TIMEOUT, reading).await
+    {
         return Some(line);
     }
     Some(attempt.reason.to_string()).filter(|reason| !reason.is_empty())

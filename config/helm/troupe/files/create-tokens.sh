@@ -3,7 +3,7 @@
 set -eu
 
 # The Job's deadline limits this wait.
-until wget -q -O /dev/null "$TROUPE_ADDR/readyz"; do sleep 2; done
+until wget -q -O /dev/null "http://${TROUPE_ADDR#https://}/readyz"; do sleep 2; done
 troupe pool set "$POOL" "$@"
 
 worker=$(troupe token create "workers of $POOL" --right worker --pool "$POOL" --reusable --expires-in 90d)

@@ -15,7 +15,7 @@
 {{- end }}
 
 {{- define "troupe.url" -}}
-http://{{ include "troupe.name" . }}.{{ .Release.Namespace }}.svc:7070
+https://{{ include "troupe.name" . }}.{{ .Release.Namespace }}.svc:7070
 {{- end }}
 
 {{/* Arguments: the root context, a component. */}}

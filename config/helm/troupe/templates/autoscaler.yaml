@@ -64,4 +64,6 @@ spec:
         valueLocation: wanted_nodes
         targetValue: "1"
         authMode: bearer
+        # KEDA takes a CA only together with a client certificate. Its token can only read.
+        unsafeSsl: "true"
 {{- end }}

@@ -37,12 +37,14 @@ template:
           - { name: AUTOSCALER, value: {{ $workers.autoscaler }} }
           - { name: WORKER_KEY, value: {{ include "troupe.workerKey" . }} }
           - { name: TROUPE_ADDR, value: {{ include "troupe.url" . | quote }} }
+          - { name: TROUPE_CA_CERT, value: /etc/troupe/ca/ca.pem }
           - name: TROUPE_TOKEN
             valueFrom:
               secretKeyRef: { name: {{ include "troupe.keysSecret" . | quote }}, key: admin-token }
         securityContext: {{ include "troupe.unprivilegedContainer" . }}
         volumeMounts:
           - { name: tmp, mountPath: /tmp }
+          - { name: ca, mountPath: /etc/troupe/ca }
     containers:
       - name: store
         image: {{ quote .Values.kubectlImage }}
@@ -52,6 +54,8 @@ template:
           - { name: tmp, mountPath: /tmp }
     volumes:
       - { name: tmp, emptyDir: { medium: Memory } }
+      - name: ca
+        secret: { secretName: {{ include "troupe.keysSecret" . | quote }}, items: [{ key: ca.pem, path: ca.pem }] }
 {{- end }}
 {{- $name := printf "%s-tokens" (include "troupe.name" .) }}
 {{- $labels := include "troupe.labels" (list . "tokens") }}

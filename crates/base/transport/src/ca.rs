@@ -14,6 +14,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::{Error, Files, PeerName};
 
+mod https;
 mod signer;
 
 pub use signer::{MAX_REQUEST_BYTES, Signer, check_request};
@@ -51,18 +52,6 @@ pub fn generate() -> Result<(String, String), Error> {
     set_validity(&mut params, OffsetDateTime::now_utc(), CA_DAYS);
     let certificate = params.self_signed(&key).map_err(issue_error)?;
     Ok((certificate.pem(), key.serialize_pem()))
-}
-
-/// Creates a self-signed certificate for a web server with this name or IP address, and its key, in PEM format. It is no
-/// CA, so a browser that trusts it trusts no other server.
-pub fn self_signed(host: &str) -> Result<(String, String), Error> {
-    let key = KeyPair::generate().map_err(issue_error)?;
-    let mut params = CertificateParams::new(vec![host.to_owned()]).map_err(issue_error)?;
-    params.distinguished_name.push(DnType::CommonName, host);
-    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    // Apple's systems accept no longer time.
-    set_validity(&mut params, OffsetDateTime::now_utc(), 824);
-    Ok((params.self_signed(&key).map_err(issue_error)?.pem(), key.serialize_pem()))
 }
 
 /// Creates a CA in `dir`: `ca.pem` and `ca-key.pem` (mode 0600), valid for ten years.

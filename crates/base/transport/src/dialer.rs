@@ -27,6 +27,11 @@ impl Dialer {
         self.identity.name()
     }
 
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
     /// Opens a link to `addr` (`host:port`). If `expect` is set, the peer's certificate must have that name.
     ///
     /// In TLS 1.3 the client finishes its handshake before the server checks the client's certificate. So if

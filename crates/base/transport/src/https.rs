@@ -90,6 +90,10 @@ impl Renewable for HttpsCertificate {
     }
 }
 
+pub(crate) fn protocols() -> Vec<Vec<u8>> {
+    ["h2", "http/1.1", "http/1.0"].map(Vec::from).into()
+}
+
 fn load(cert: &Path, key: &Path) -> Result<LoadedCertificate, Error> {
     let stamp = FileStamp::read(&[cert, key]);
     let chain = certificates(cert)?;
@@ -115,7 +119,7 @@ fn load(cert: &Path, key: &Path) -> Result<LoadedCertificate, Error> {
                 bad_file(key, "expected a key for RSA (2048 to 4096 bits), ECDSA (P-256 or P-384) or Ed25519")
             }
         })?;
-    server.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Vec::from).into();
+    server.alpn_protocols = protocols();
     Ok(LoadedCertificate { server: Arc::new(server), begins, expires, stamp })
 }
 

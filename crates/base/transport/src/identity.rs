@@ -172,6 +172,14 @@ impl Identity {
         Arc::clone(&self.loaded().server)
     }
 
+    /// Returns TLS settings that show this certificate and its CA to clients of the HTTP port.
+    #[must_use]
+    pub fn https_server(&self) -> Arc<ServerConfig> {
+        let mut settings = ServerConfig::clone(&self.join_server());
+        settings.alpn_protocols = crate::https::protocols();
+        Arc::new(settings)
+    }
+
     pub(crate) fn join_server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded().strangers)
     }

@@ -4,14 +4,15 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
+use egress::{Refused, Trust};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::ForgeResponse;
+use crate::github::conventions::api_version;
 use crate::github::installations::KnownInstallations;
 use crate::github::rate_limits::{RateLimits, RequestKey};
 
@@ -57,11 +58,23 @@ impl ForgeClient {
         {
             return (refusal, Vec::new());
         }
+        let writer = key.as_ref().filter(|_| request.method != "GET");
+        if let Some(turn) = writer.and_then(|key| self.rate_limits.lock().turn_to_write(key, Instant::now()))
+        {
+            tokio::time::sleep_until(turn).await;
+        }
+        if forge == Forge::GitHub {
+            request.headers.push(("x-github-api-version", api_version(&request.url).to_owned()));
+        }
+
         let known = key.as_ref().and_then(|key| self.rate_limits.lock().known_answer(key));
         request.headers.extend(known.as_ref().map(|known| ("if-none-match", known.etag.clone())));
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
         let client = match self.client.for_url(&request.url).await {
             Ok(client) => client,
+            Err(unknown @ Refused::NotFound { .. }) => {
+                return unsent(RetryDecision::Retry { after_seconds: 0 }, unknown.to_string());
+            }
             Err(refused) => return unsent(RetryDecision::GiveUp { why: refused.to_string() }, String::new()),
         };
         let mut sending = match request.method {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::request::Call;
-use crate::{FailedCall, ForgeApi, ForgeResponse};
+use crate::{Error, FailedCall, ForgeApi, ForgeResponse};
 
 /// What a pull request is to be told about one of its commits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +40,14 @@ impl ForgeApi<'_> {
     /// Does not retry. The response says whether the caller should.
     pub async fn send_comment(&self, repository: &str, comment: &FailureComment) -> ForgeResponse {
         ForgeResponse::from_result(self.put_comment(repository, comment).await)
+    }
+
+    /// Checks that the token may comment. The forge checks its rights before it misses the pull request 0.
+    pub async fn check_comment_token(&self, repository: &str) -> Result<(), Error> {
+        let purpose = format!("comment on the pull requests of {repository}");
+        let paths = self.comment_paths(&self.repo_path(repository)?, 0);
+        let reply = self.exchange(Call::post(&purpose, &paths.comments, &json!({}))).await?;
+        if matches!(reply.head.code, 400 | 404 | 422) { Ok(()) } else { Err(self.refusal(&purpose, &reply)) }
     }
 
     async fn put_comment(&self, repository: &str, comment: &FailureComment) -> Result<(), FailedCall> {

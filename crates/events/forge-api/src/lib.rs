@@ -49,3 +49,4 @@ pub use model::{
     OpenPullRequest,
 };
 pub use response::ForgeResponse;
+pub use webhooks::NewWebhook;

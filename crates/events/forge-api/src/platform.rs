@@ -7,6 +7,7 @@ use forge::status::{State, encode_segment};
 use serde_json::Value;
 
 use crate::request::Reply;
+use crate::webhooks::NewWebhook;
 use crate::{
     Deployment, Error, FailedCall, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush,
     OpenPullRequest, github_format,
@@ -40,7 +41,7 @@ pub(crate) trait Platform: Sync {
     fn oauth_application(&self, name: &str, redirect_url: &str) -> Option<(&'static str, Value)>;
 
     /// Returns the body that creates a repository's webhook. None if an App's webhook serves all repositories.
-    fn new_webhook(&self, url: &str, secret: &str) -> Option<Value>;
+    fn new_webhook(&self, webhook: &NewWebhook<'_>) -> Option<Value>;
 
     fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>>;
 

@@ -26,17 +26,27 @@ impl Hook {
     }
 }
 
+pub struct NewWebhook<'a> {
+    pub url: &'a str,
+    pub secret: &'a str,
+    /// Whether the forge must trust the certificate at `url`. Only GitLab sets that for each webhook.
+    pub checks_certificate: bool,
+}
+
+fn without_scheme(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest)
+}
+
 impl ForgeApi<'_> {
     /// Creates a webhook for all events that can start a workflow. First removes those whose URL starts with
     /// `replaces_prefix`, so it can be repeated.
     pub async fn put_webhook(
         &self,
         repo: &ForgeRepo,
-        url: &str,
-        secret: &str,
+        webhook: &NewWebhook<'_>,
         replaces_prefix: &str,
     ) -> Result<(), Error> {
-        let Some(body) = self.platform()?.new_webhook(url, secret) else { return Ok(()) };
+        let Some(body) = self.platform()?.new_webhook(webhook) else { return Ok(()) };
         self.remove_webhooks(&repo.full_name, replaces_prefix).await?;
         let purpose = format!("create a webhook for {}", repo.full_name);
         let path = format!("{}/hooks", self.repo_path(&repo.full_name)?);
@@ -50,7 +60,7 @@ impl ForgeApi<'_> {
         Ok(self.pages(&purpose, &list).all::<Hook>().await?.iter().any(|hook| hook.url() == Some(url)))
     }
 
-    /// Removes the webhooks whose URL starts with `url_prefix`. An empty prefix matches none.
+    /// Removes the webhooks whose URL starts with `url_prefix`, with either scheme. An empty prefix matches none.
     pub async fn remove_webhooks(&self, full_name: &str, url_prefix: &str) -> Result<(), Error> {
         if self.forge.connects_as_app() || url_prefix.is_empty() {
             return Ok(());
@@ -58,7 +68,7 @@ impl ForgeApi<'_> {
         let purpose = format!("manage the webhooks of {full_name}");
         let list = format!("{}/hooks", self.repo_path(full_name)?);
         for hook in self.pages(&purpose, &list).all::<Hook>().await? {
-            if hook.url().is_some_and(|url| url.starts_with(url_prefix)) {
+            if hook.url().is_some_and(|url| without_scheme(url).starts_with(without_scheme(url_prefix))) {
                 let path = format!("{list}/{}", hook.id);
                 if_found(self.send(Call::delete(&purpose, &path)).await)?;
             }

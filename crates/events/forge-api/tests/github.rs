@@ -7,7 +7,9 @@ use fixtures::mock_forge::{MockForge, Role};
 use fixtures::{CannedServer, Result};
 use forge::Forge;
 use forge::status::State;
-use forge_api::github::{self, AnnotationLevel, App, CheckAnnotation, CheckRun, RerunRequest, RerunTarget};
+use forge_api::github::{
+    self, AnnotationLevel, App, CheckAnnotation, CheckRun, RerunRequest, RerunTarget, TokenUse,
+};
 use forge_api::{Error, ForgeApi};
 use serde_json::json;
 
@@ -71,22 +73,22 @@ async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
     assert!(matches!(other.check().await, Err(Error::Rejected(_))));
     assert!(matches!(App::from_pem(&client, api_url, &created.client_id, "no key"), Err(Error::Invalid(_))));
     assert!(
-        matches!(app.installation_token("acme", None).await, Err(Error::NotFound(why)) if why.contains("not installed"))
+        matches!(app.installation_token("acme", None, TokenUse::Usual).await, Err(Error::NotFound(why)) if why.contains("not installed"))
     );
     mock.add_user("ann");
     mock.set_installed("ann", true);
-    app.installation_token("ann", None).await?;
+    app.installation_token("ann", None, TokenUse::Usual).await?;
     mock.set_installed("acme", true);
     let [id, old] = ["acme/app", "acme/old"].map(|name| mock.add_repo(name, "http://git/x"));
     mock.change_repo(old, |repo| repo.is_archived = true)?;
-    let token = app.installation_token("acme", None).await?;
+    let token = app.installation_token("acme", None, TokenUse::Usual).await?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
     assert_eq!(rights(&api.organization_repos("ACME").await?), [("acme/app", None)]);
 
     // The owner's id finds the installation when the name is out of date.
     let owner_id = api.repo_by_id(id).await?.owner_id;
-    app.installation_token("former-name", Some(owner_id)).await?;
-    app.installation_token("acme", Some(u64::MAX)).await?;
+    app.installation_token("former-name", Some(owner_id), TokenUse::Usual).await?;
+    app.installation_token("acme", Some(u64::MAX), TokenUse::Usual).await?;
 
     mock.set_page_size(2);
     for is_lost in [true, false, false] {
@@ -141,9 +143,10 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
     mock.set_installed("acme", true);
     let api_url = &mock.api_url();
     let app = App::from_pem(&client, api_url, &stored.client_id, &stored.private_key)?;
-    let token = app.installation_token("acme", None).await?;
+    let token = app.installation_token("acme", None, TokenUse::Usual).await?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
     let running = CheckRun {
+        app_id: app.numeric_id().await?,
         title: "running",
         is_own: false,
         repository: "acme/app",
@@ -261,4 +264,43 @@ fn webhook_keeps_its_address_if_github_can_have_it() {
         let servers = ["https://api.github.com", "https://hub.example/api/v3"];
         assert_eq!(servers.map(|api| github::accepted_webhook_url(api, &url) == url), expected, "{host}");
     }
+}
+
+#[tokio::test]
+async fn app_pauses_although_its_own_token_is_new_each_time() -> Result {
+    let mock = MockForge::github()?;
+    let stored = mock.register_application("", "")?;
+    let app = App::from_pem(&client()?, &mock.api_url(), &stored.client_id, &stored.private_key)?;
+    mock.limit_app(Some(120));
+    assert!(matches!(app.check().await, Err(Error::RateLimited(_))));
+
+    // The token has the time of its signing, in seconds.
+    let first_second = forge_api::now_seconds();
+    fixtures::wait::until("the next second", async || {
+        (forge_api::now_seconds() > first_second).then_some(())
+    })
+    .await;
+    mock.limit_app(None);
+    assert!(matches!(app.check().await, Err(Error::RateLimited(_))));
+    assert_eq!(mock.calls().len(), 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_the_token_for_comments_may_comment() -> Result {
+    let mock = MockForge::github()?;
+    let client = client()?;
+    let stored = mock.register_application("", "")?;
+    mock.add_repo("acme/app", "http://git/x");
+    mock.set_installed("acme", true);
+    let api_url = &mock.api_url();
+    let app = App::from_pem(&client, api_url, &stored.client_id, &stored.private_key)?;
+
+    for (of, may_comment) in [(TokenUse::Usual, false), (TokenUse::Comments, true)] {
+        let token = app.installation_token("acme", None, of).await?;
+        let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url, token: &token };
+        assert_eq!(api.check_comment_token("acme/app").await.is_ok(), may_comment);
+        assert_eq!(api.check_status_token("acme/app").await.is_ok(), !may_comment);
+    }
+    Ok(())
 }

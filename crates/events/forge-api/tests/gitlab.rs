@@ -56,9 +56,10 @@ async fn webhook_replaces_only_those_of_this_cluster() -> Result {
     let hooks =
         || mock.hooks().iter().map(|hook| format!("{} {}", hook.url, hook.secret)).collect::<Vec<_>>();
 
-    api.put_webhook(&repo, "http://chat/hook", "a", "").await?;
-    api.put_webhook(&repo, "http://ci/hooks/1", "b", "http://ci/hooks/").await?;
-    api.put_webhook(&repo, "http://ci/hooks/2", "c", "http://ci/hooks/").await?;
+    let webhook = |url, secret| forge_api::NewWebhook { url, secret, checks_certificate: true };
+    api.put_webhook(&repo, &webhook("http://chat/hook", "a"), "").await?;
+    api.put_webhook(&repo, &webhook("http://ci/hooks/1", "b"), "http://ci/hooks/").await?;
+    api.put_webhook(&repo, &webhook("http://ci/hooks/2", "c"), "http://ci/hooks/").await?;
     assert_eq!(hooks(), ["http://chat/hook a", "http://ci/hooks/2 c"]);
     assert!(mock.hooks()[1].events.contains(&"merge_requests_events".to_owned()));
     api.remove_webhooks("acme/app", "").await?;

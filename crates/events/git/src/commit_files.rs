@@ -91,19 +91,27 @@ impl Mirrors {
         stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS).try_collect().await
     }
 
-    /// Returns the workflows that were read where `commit` has left `base`, and that `commit` still has but no longer
-    /// reads. A file of the same name in the directory that is read now counts as the workflow's successor.
+    /// Returns whether `commit` reads each workflow file of `earlier`, with the same content.
+    pub async fn keeps_workflows(&self, repo: RepoId, earlier: &str, commit: &str) -> Result<bool, Error> {
+        let dir = self.dir(repo);
+        let git = Git::new(&dir, self.fetch_timeout);
+        let (before, after) =
+            tokio::try_join!(listed_workflows(&git, earlier), listed_workflows(&git, commit))?;
+        Ok(before.iter().take(MAX_WORKFLOW_FILES).all(|file| after.contains(file)))
+    }
+
+    /// Returns the workflows that were read at `start`, and that `commit` still has but no longer reads. A file of
+    /// the same name in the directory that is read now counts as the workflow's successor.
     pub async fn hidden_workflows(
         &self,
         repo: RepoId,
-        base: &str,
+        start: &str,
         commit: &str,
     ) -> Result<Vec<HiddenWorkflow>, Error> {
         let dir = self.dir(repo);
         let git = Git::new(&dir, self.fetch_timeout);
-        let Some(start) = self.merge_base(&dir, base, commit).await else { return Ok(Vec::new()) };
         let (before, after) =
-            tokio::try_join!(workflow_paths(&git, &start), list_workflow_directories(&git, commit))?;
+            tokio::try_join!(workflow_paths(&git, start), list_workflow_directories(&git, commit))?;
         let (folder, records) = first_directory(&after).unwrap_or_default();
 
         let file_name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
@@ -197,10 +205,14 @@ async fn list_workflow_directories(git: &Git<'_>, commit: &str) -> Result<String
     Ok(String::from_utf8_lossy(&git.run(&args).await?).into_owned())
 }
 
-async fn workflow_paths(git: &Git<'_>, commit: &str) -> Result<Vec<String>, Error> {
+async fn listed_workflows(git: &Git<'_>, commit: &str) -> Result<Vec<(String, String, u64)>, Error> {
     let listing = list_workflow_directories(git, commit).await?;
     let (_, records) = first_directory(&listing).unwrap_or_default();
-    Ok(workflow_files(&records).into_iter().map(|(path, ..)| path).collect())
+    Ok(workflow_files(&records))
+}
+
+async fn workflow_paths(git: &Git<'_>, commit: &str) -> Result<Vec<String>, Error> {
+    Ok(listed_workflows(git, commit).await?.into_iter().map(|(path, ..)| path).collect())
 }
 
 /// Returns the directory whose workflows are read, with its records in the listing.

@@ -155,6 +155,7 @@ fn belongs_to_checkout(key: &str) -> bool {
         "core.repositoryformat",
     ];
     starts.iter().any(|start| key.starts_with(start))
+        || key == "includeif.gitdir:**.path"
         || key.starts_with("http.") && key.ends_with(".extraheader")
 }
 

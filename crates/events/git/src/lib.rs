@@ -31,6 +31,7 @@ mod error;
 mod fetch;
 mod format_switch;
 mod git;
+mod host_keys;
 mod index;
 mod layout;
 mod lfs;

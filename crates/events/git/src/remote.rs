@@ -151,7 +151,7 @@ impl Remote {
 
 /// Returns the server's name in `known_hosts` format. A non-default port is part of the name, because each
 /// port may be a different server.
-fn host_key_alias(url: &CloneUrl) -> String {
+pub(super) fn host_key_alias(url: &CloneUrl) -> String {
     let host = url.host().trim_start_matches('[').trim_end_matches(']');
     match url.port() {
         22 => host.to_owned(),

@@ -15,9 +15,9 @@ pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
     let of_caches = "upload-chunk-size save-always";
     match what {
         BuiltinAction::Checkout => (
-            "repository ref token ssh-key ssh-known-hosts ssh-user persist-credentials path clean sparse-checkout \
-             sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules allow-unsafe-pr-checkout trusted-ref",
-            "ssh-strict set-safe-directory github-server-url show-progress filter",
+            "repository ref token ssh-key ssh-known-hosts ssh-strict ssh-user persist-credentials path clean \
+             sparse-checkout sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules allow-unsafe-pr-checkout trusted-ref",
+            "set-safe-directory github-server-url show-progress filter",
         ),
         BuiltinAction::Cache | BuiltinAction::CacheRestore => {
             ("key path restore-keys lookup-only fail-on-cache-miss enablecrossosarchive", of_caches)

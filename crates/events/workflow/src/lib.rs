@@ -46,6 +46,7 @@ mod read;
 mod remote;
 mod schema;
 pub mod setup;
+pub mod stack;
 pub mod steps;
 pub mod template;
 mod variants;
@@ -62,9 +63,9 @@ pub use diagnostic::{Diagnostic, Kind, Position, closest_match};
 pub use dialect::{Dialect, standard_cron};
 pub use expand::{
     DecisionInput, EncodeError, ExpansionInput, FileHooks, InputError, InputTypeError, NoSuchWorkflow,
-    RunIdsAndEncoding, RunTooLarge, Spec, TextError, decide, dispatch_input_error, evaluate_output,
-    evaluate_secret, expand, expand_with_hooks, fill_dispatch_inputs, find_workflow, matches_workflow_path,
-    skip_reason, triggers, why_run_is_too_large,
+    RunIdsAndEncoding, RunTooLarge, Spec, TextError, decide, dispatch_input_error, dropped_workflows,
+    evaluate_output, evaluate_secret, expand, expand_with_hooks, fill_dispatch_inputs, find_workflow,
+    matches_workflow_path, skip_reason, triggers, why_run_is_too_large,
 };
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_state::options::FAILURE_COMMENT;
 use domain::{ContactKind, RepoId, Right};
 use forge::github::Permissions;
 use forge_api::actions::OwnActions;
@@ -170,6 +171,7 @@ impl Server {
         results.add(format!("list the branches and pull requests of {name}"), lists.await);
         results.add_plain(format!("set statuses on {name}"), api.check_status_token(name).await);
         let id = self.enabled_id(repo);
+        results.add(format!("comment on the pull requests of {name}"), self.check_comments(id, name).await);
         results.add(format!("give the jobs of {name} tokens"), self.check_job_token(id).await);
         let settings = async { api.actions_values(repo).await.and(api.environments(repo).await) };
         let readable = settings
@@ -183,6 +185,19 @@ impl Server {
         if id.is_some() && matches!(api.own_actions(repo).await, Ok(OwnActions::WithoutRunner)) {
             let why = "the forge's own Actions are on and have no runner, so commits stay pending; switch them off there";
             results.add(format!("report alone on {name}"), warning(why));
+        }
+    }
+
+    async fn check_comments(&self, id: Option<RepoId>, name: &str) -> Checked {
+        let token = self.comment_token_for(name).await?;
+        let Err(error) = self.api(&token)?.check_comment_token(name).await else { return passed("") };
+
+        let state = self.connector.state();
+        let is_needed = id.and_then(|id| state.repos.get(&id)).is_some_and(|repo| FAILURE_COMMENT.get(repo));
+        if is_needed {
+            Err(error.into())
+        } else {
+            warning(format!("`--failure-comment` needs this: {error}"))
         }
     }
 

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::job_tokens::BotLogins;
 use crate::people::Renewals;
+use crate::reporting::AppIds;
 use crate::server::InstallationTokens;
 use crate::{ConnectionSecrets, Error, Server};
 
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) renewals: Renewals,
     pub(crate) installation_tokens: InstallationTokens,
     pub(crate) bot_logins: BotLogins,
+    pub(crate) app_ids: AppIds,
     pub(crate) tasks: TaskTracker,
     pub(crate) board: TaskBoard,
 }
@@ -57,6 +59,7 @@ impl Connector {
             renewals,
             installation_tokens,
             bot_logins,
+            app_ids: AppIds::default(),
             tasks,
             board,
         }))
@@ -66,6 +69,12 @@ impl Connector {
     #[must_use]
     pub fn base_url(&self) -> String {
         self.0.settings.with_cluster_settings(&self.state()).base_url
+    }
+
+    /// Like [`Self::base_url`], for requests that carry a credential.
+    #[must_use]
+    pub fn encrypted_url(&self) -> String {
+        self.0.settings.with_cluster_settings(&self.state()).encrypted_url()
     }
 
     /// Returns the URL to which a provider sends the browser after a sign-in.

@@ -42,7 +42,7 @@ pub enum NoToken {
     NotAllowed { why: String },
 }
 
-fn app_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
+pub(crate) fn app_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
     let name = &state.repo_status(repo).link?.connection;
     (state.connections.get(name)?.settings.kind == ConnectionKind::GitHub).then(|| Arc::clone(name))
 }

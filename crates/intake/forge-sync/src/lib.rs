@@ -15,6 +15,7 @@ mod missed_deliveries;
 mod organizations;
 mod people;
 mod polling;
+mod reporting;
 mod repos;
 mod reruns;
 mod server;

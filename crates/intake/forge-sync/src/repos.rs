@@ -8,7 +8,9 @@ use cluster_state::ForgeFacts;
 use domain::{
     ContactKind, DeliveryId, Event, EventKind, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow,
 };
+use forge::Forge;
 use forge_api::ForgeRepo;
+use forge_api::NewWebhook;
 use forge_api::actions::OwnActions;
 use git::{AccessError, CloneUrl, CredentialCheckError};
 use secrets::Purpose;
@@ -180,7 +182,9 @@ impl Server {
         let secret = self.webhook_secret(id)?;
         // The URL has the id, so it survives a rename.
         let hooks = self.hooks_url();
-        self.api(&self.secrets.token)?.put_webhook(repo, &format!("{hooks}{id}"), &secret, &hooks).await?;
+        let url = format!("{hooks}{id}");
+        let webhook = NewWebhook { url: &url, secret: &secret, checks_certificate: !self.needs_own_https() };
+        self.api(&self.secrets.token)?.put_webhook(repo, &webhook, &hooks).await?;
         if self.has_failed_to_create_webhook(id) {
             self.connector.report_contact(id, ContactKind::Webhook, None).await;
         }
@@ -271,7 +275,14 @@ impl Server {
     }
 
     pub(crate) fn hooks_url(&self) -> String {
-        format!("{}/v1/hooks/", self.connector.base_url())
+        let base =
+            if self.needs_own_https() { self.connector.encrypted_url() } else { self.connector.base_url() };
+        format!("{base}/v1/hooks/")
+    }
+
+    /// GitLab sends a webhook's secret instead of a signature. So it needs HTTPS, even with the cluster's own certificate.
+    fn needs_own_https(&self) -> bool {
+        self.forge() == Some(Forge::GitLab) && self.connector.encrypted_url() != self.connector.base_url()
     }
 
     /// Has the triggers of the default branch read, unless the repository is empty.

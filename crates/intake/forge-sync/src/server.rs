@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clock::now;
 use domain::{ConnectionSettings, Refusal, Sealed, Timestamp};
 use forge::Forge;
-use forge_api::github::App;
+use forge_api::github::{App, TokenUse};
 use forge_api::{ForgeApi, ForgeClient};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,9 @@ use crate::{Connector, Error};
 /// GitHub's installation tokens last an hour. They are replaced after half of that.
 const INSTALLATION_TOKEN_MILLIS: u64 = 30 * 60 * 1000;
 
-/// Each token with the time of its creation, by the connection's sealed secrets and the owner's name and id.
-pub(crate) type InstallationTokens = Mutex<HashMap<(Sealed, String, Option<u64>), (String, Timestamp)>>;
+/// Each token with the time of its creation, by the connection's sealed secrets, the owner's name and id, and its use.
+pub(crate) type InstallationTokens =
+    Mutex<HashMap<(Sealed, String, Option<u64>, TokenUse), (String, Timestamp)>>;
 
 /// What a connection does not use is empty.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -104,6 +105,10 @@ impl Server {
         self.token_for_owner(name, self.enabled_owner_id(name)).await
     }
 
+    pub(crate) async fn comment_token_for(&self, name: &str) -> Result<String, Error> {
+        self.cached_token(name, self.enabled_owner_id(name), TokenUse::Comments).await
+    }
+
     /// Returns the forge's id of an enabled repository's owner. Unlike the name, it survives a rename.
     fn enabled_owner_id(&self, name: &str) -> Option<u64> {
         let state = self.connector.state();
@@ -112,18 +117,22 @@ impl Server {
     }
 
     pub(crate) async fn token_for_owner(&self, name: &str, owner_id: Option<u64>) -> Result<String, Error> {
+        self.cached_token(name, owner_id, TokenUse::Usual).await
+    }
+
+    async fn cached_token(&self, name: &str, owner_id: Option<u64>, of: TokenUse) -> Result<String, Error> {
         if !self.is_app() {
             return Ok(self.secrets.token.clone());
         }
         let owner = name.split('/').next().unwrap_or(name).to_lowercase();
         let tokens = &self.connector.0.installation_tokens;
-        let key = (self.settings.secrets.clone(), owner, owner_id);
+        let key = (self.settings.secrets.clone(), owner, owner_id, of);
         let is_fresh = |created: Timestamp| now().millis_since(created) < INSTALLATION_TOKEN_MILLIS;
         let known = tokens.lock().get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
         if let Some((token, _)) = known {
             return Ok(token);
         }
-        let token = self.app()?.installation_token(&key.1, owner_id).await?;
+        let token = self.app()?.installation_token(&key.1, owner_id, of).await?;
         let mut tokens = tokens.lock();
         tokens.retain(|_, (_, created)| is_fresh(*created));
         tokens.insert(key, (token.clone(), now()));

@@ -262,11 +262,13 @@ impl Watcher {
         forge.is_some_and(Forge::connects_as_app)
     }
 
-    /// A failed fetch makes a repository due early, because it may have been renamed.
+    /// A failed fetch or status makes a repository due early, because it may have been renamed.
     fn is_due(&self, state: &ClusterState, id: RepoId) -> bool {
         let Some(&(last, next)) = self.checked.get(&id) else { return true };
-        let fetch = state.contacts.get(&(id, ContactKind::Fetch));
-        let has_failed = fetch.is_some_and(|fetch| fetch.error.is_some() && fetch.at > last);
+        let mut contacts = [ContactKind::Fetch, ContactKind::Status]
+            .into_iter()
+            .filter_map(|kind| state.contacts.get(&(id, kind)));
+        let has_failed = contacts.any(|contact| contact.error.is_some() && contact.at > last);
         next <= Instant::now()
             || has_failed && u128::from(now().millis_since(last)) >= self.pace.grace().as_millis()
     }

@@ -12,6 +12,9 @@ pub mod tokens;
 pub use declaration::{Operation, Raw};
 pub use problem::{Code, Problem};
 
+/// Marks each answer over a plain connection on which the node takes no credentials.
+pub const NEEDS_HTTPS_HEADER: &str = "x-troupe-needs-https";
+
 /// With this header and value, a request is refused if it would lift a protection.
 pub const KEEP_HEADER: &str = "troupe-keep";
 pub const KEEP_PROTECTIONS: &str = "protections";

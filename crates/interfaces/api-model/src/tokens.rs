@@ -1,6 +1,6 @@
 //! The secrets of tokens. `troupe login` creates one itself, and the cluster learns only its hash.
 
-use domain::Digest;
+use domain::{CaMark, Digest};
 use sha2::{Digest as _, Sha256};
 
 /// Returns the SHA-256 digest of a secret. The cluster stores only this digest.
@@ -10,8 +10,8 @@ pub fn hash(secret: &str) -> [u8; 32] {
 }
 
 #[must_use]
-pub fn new_secret() -> String {
-    format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()))
+pub fn new_secret(mark: CaMark) -> String {
+    mark.token_secret(rand::random())
 }
 
 /// Returns the code that `troupe login` shows for the hash of its new token. Typing it on the page proves that the

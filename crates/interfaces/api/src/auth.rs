@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::{ClusterState, Denial, Permissions};
-use domain::{PersonId, Right, Subject, TokenId};
+use domain::{CaMark, PersonId, Right, Subject, TokenId};
 use forge_sync::Renewal;
 use raft_store::Bearer;
 use warp::http::Method;
@@ -93,6 +93,22 @@ pub(crate) fn forbidden(denial: Denial, subject: Subject) -> Problem {
 }
 
 impl Api {
+    #[must_use]
+    pub fn ca_mark(&self) -> CaMark {
+        CaMark::of(self.identity.ca_fingerprint())
+    }
+
+    /// Returns the URL for `troupe login`. It has the mark if the cluster's own certificate may be shown there.
+    #[must_use]
+    pub fn login_url(&self) -> String {
+        let url = self.connector.encrypted_url();
+        if self.http.is_tls() || !url.starts_with("https://") {
+            url
+        } else {
+            format!("{url}#{}", self.ca_mark())
+        }
+    }
+
     /// Finds the token in the request's `Authorization` header. `what` names the operation in the log, so it must
     /// not come from the request.
     ///

@@ -4,8 +4,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use domain::settings;
+use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use url::Url;
+
+use crate::request::Channel;
 
 /// The HTTP API and its limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -18,8 +22,8 @@ pub struct Http {
     /// URL at which people reach the cluster, such as `https://ci.example.com`; links in commit statuses and
     /// notifications begin with it. Use the same on all nodes. Empty means the advertised address.
     pub public_url: String,
-    /// PEM file with the certificate for HTTPS, followed by those of its issuers (certbot's `fullchain.pem`);
-    /// empty for plain HTTP. Renewed files are used without a restart.
+    /// PEM file with the certificate for HTTPS, followed by those of its issuers (certbot's `fullchain.pem`).
+    /// Empty means one from the cluster's own CA. Renewed files are used without a restart.
     pub cert: PathBuf,
     /// PEM file with the private key of that certificate, without a passphrase.
     pub key: PathBuf,
@@ -46,16 +50,69 @@ pub struct Http {
     /// Seconds after which a request makes the node ask the forge or identity provider about the person again,
     /// 1 to 3600. Once it refuses their token, a removed person keeps their access for at most this long.
     pub role_renewal_seconds: u64,
-    /// IP addresses of the reverse proxies in front of this node. For their requests, the audit log takes the
-    /// client's address from `X-Forwarded-For`.
+    /// IP addresses or ranges, such as `10.1.0.0/24`, of the reverse proxies in front of this node. They may send
+    /// credentials over plain HTTP, and the audit log takes the client's address from their `X-Forwarded-For`.
     #[schemars(with = "Vec<String>")]
-    pub proxies: Vec<IpAddr>,
+    pub proxies: Vec<AddressRange>,
+    /// More names or IP addresses for the certificate from the cluster's own CA, such as that of a load balancer.
+    /// It always has those of `advertise` and `public_url`.
+    pub other_names: Vec<String>,
+}
+
+/// One IP address, or a range of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct AddressRange(IpNet);
+
+impl AddressRange {
+    #[must_use]
+    pub fn contains(self, address: IpAddr) -> bool {
+        self.0.contains(&address)
+    }
+}
+
+impl TryFrom<String> for AddressRange {
+    type Error = ipnet::AddrParseError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()).map(Self)
+    }
+}
+
+impl From<AddressRange> for String {
+    fn from(AddressRange(range): AddressRange) -> Self {
+        if range.prefix_len() == range.max_prefix_len() {
+            range.addr().to_string()
+        } else {
+            range.to_string()
+        }
+    }
 }
 
 impl Http {
+    /// Returns whether the operator has given the node a certificate.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         !self.cert.as_os_str().is_empty()
+    }
+
+    /// Judges a plain connection from `remote` to the node's address `local`.
+    #[must_use]
+    pub fn plain_channel(&self, remote: IpAddr, local: IpAddr) -> Channel {
+        let remote = remote.to_canonical();
+        let is_this_machine = remote.is_loopback() || remote == local.to_canonical();
+        let is_proxy = self.proxies.iter().any(|proxy| proxy.contains(remote));
+        if is_this_machine || is_proxy { Channel::Trusted } else { Channel::Exposed }
+    }
+
+    /// Returns the names and IP addresses at which clients reach this node.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<String> {
+        let host = |url: &String| Some(Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']).to_owned());
+        let addr = if self.advertise.is_empty() { &self.listen } else { &self.advertise };
+        let urls = [format!("https://{addr}"), self.public_url.clone()];
+        let local = ["localhost", "127.0.0.1"].map(str::to_owned);
+        urls.iter().filter_map(host).chain(self.other_names.clone()).chain(local).collect()
     }
 
     /// Returns the base URL for links, without a final `/`. Falls back to `addr` (host:port) if `public_url`
@@ -108,6 +165,7 @@ impl Default for Http {
             leaderless_reads_seconds: 300,
             role_renewal_seconds: 240,
             proxies: Vec::new(),
+            other_names: Vec::new(),
         }
     }
 }

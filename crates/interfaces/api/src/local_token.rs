@@ -1,7 +1,7 @@
 //! Creates a token for root on a peer's machine, who presents none (docs/adr/0057). No HTTP request leads here.
 
 use clock::now;
-use domain::{Capability, NodeId, TokenId};
+use domain::{CaMark, Capability, NodeId, TokenId};
 use raft_store::{Bearer, Store};
 use state_machine::{CreateLocalToken, CreateToken, RecordAction};
 
@@ -14,7 +14,12 @@ use crate::problem::{Code, OrProblem as _, Problem, expect_done};
 ///
 /// # Errors
 /// Fails without a leader, and for a token that is limited or is for joining.
-pub async fn create(store: &Store, node: NodeId, input: NewToken) -> Result<CreatedToken, Problem> {
+pub async fn create(
+    store: &Store,
+    node: NodeId,
+    mark: CaMark,
+    input: NewToken,
+) -> Result<CreatedToken, Problem> {
     check(&input)?;
     let right =
         input.right.api_right().ok_or_else(|| Problem::invalid("right", "expected read, submit or admin"))?;
@@ -23,7 +28,7 @@ pub async fn create(store: &Store, node: NodeId, input: NewToken) -> Result<Crea
     }
     store.linearizable().await.map_err(|_| no_leader())?;
     let id = TokenId::from_parts(now(), rand::random());
-    let secret = auth::new_secret();
+    let secret = auth::new_secret(mark);
     let token = CreateToken {
         id,
         name: input.name,

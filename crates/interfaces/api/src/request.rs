@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::{HeaderMap, Method, header};
 
+use super::config::AddressRange;
 use super::problem::{Code, Problem};
 
 /// Limits the memory used by the bodies of all requests except webhooks, in bytes.
@@ -50,6 +51,17 @@ impl PathValues {
     }
 }
 
+/// How a request has reached the node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Channel {
+    Https,
+    /// Plain HTTP from this machine, or from one of `http.proxies`.
+    #[default]
+    Trusted,
+    /// Plain HTTP that others on the network may have read.
+    Exposed,
+}
+
 /// A request whose body has not been read yet.
 pub struct Request {
     pub method: Method,
@@ -62,6 +74,7 @@ pub struct Request {
     pub headers: HeaderMap,
     /// The client's address, for the audit log.
     pub address: Option<IpAddr>,
+    pub channel: Channel,
     /// Whether this node has failed to catch up with the leader for this request.
     pub may_be_stale: bool,
     body: Body,
@@ -106,6 +119,7 @@ impl Request {
             query,
             headers,
             address: None,
+            channel: Channel::default(),
             may_be_stale: false,
             body,
             budget: None,
@@ -116,17 +130,22 @@ impl Request {
     /// Sets the client's address. Behind one of `proxies`, that is the last address in `X-Forwarded-For` that is no
     /// proxy. Earlier ones come from the client, and can be forged.
     #[must_use]
-    pub fn with_peer(self, peer: IpAddr, proxies: &[IpAddr]) -> Self {
+    pub fn with_peer(self, peer: IpAddr, proxies: &[AddressRange]) -> Self {
         let lines = self.headers.get_all("x-forwarded-for").iter().rev();
         let mut forwarded = lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(','));
         let mut address = peer.to_canonical();
-        while proxies.contains(&address)
+        while proxies.iter().any(|proxy| proxy.contains(address))
             && let Some(earlier) = forwarded.next().and_then(|text| text.trim().parse::<IpAddr>().ok())
         {
             address = earlier.to_canonical();
         }
         drop(forwarded);
         Self { address: Some(address), ..self }
+    }
+
+    #[must_use]
+    pub fn over(self, channel: Channel) -> Self {
+        Self { channel, ..self }
     }
 
     /// Makes [`Request::bytes`] take one permit from `budget` for each byte.

@@ -65,7 +65,7 @@ fn forwarded_address_counts_only_behind_a_listed_proxy() {
     let address = |peer: &str, forwarded: &'static str| {
         let mut request = request_with_body(&[]);
         request.headers.insert("x-forwarded-for", header::HeaderValue::from_static(forwarded));
-        let proxies = ["10.0.0.1", "10.0.0.2"].map(|text| text.parse().unwrap());
+        let proxies = ["10.0.0.1", "10.0.0.2"].map(|text| text.to_owned().try_into().unwrap());
         request.with_peer(peer.parse().unwrap(), &proxies).address.unwrap().to_string()
     };
     assert_eq!(address("10.0.0.9", "192.0.2.1"), "10.0.0.9");

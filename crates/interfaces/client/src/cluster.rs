@@ -62,11 +62,14 @@ pub struct RemoveArgs {
     /// Remove nothing; only say which logs, artifacts and caches would be lost.
     #[arg(long)]
     dry_run: bool,
+    /// Remove it without asking, even if logs or artifacts are lost.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub async fn remove(
     client: &Client,
-    RemoveArgs { member, dry_run }: RemoveArgs,
+    RemoveArgs { member, dry_run, yes }: RemoveArgs,
     json: bool,
 ) -> Result<u8, Failure> {
     if dry_run {
@@ -77,7 +80,7 @@ pub async fn remove(
         };
         return output::print_result(&answer, &words, json).map(|()| 0);
     }
-    if !json && !confirm_removal::confirm_member(client, &member).await? {
+    if !yes && !confirm_removal::confirm_member(client, &member, json).await? {
         return Ok(EXIT_REFUSED);
     }
     let answer = client.call(&RemoveMember { member }).await?;

@@ -23,6 +23,7 @@ impl ClusterOptions<'_> {
         if !named.is_empty() {
             login.addrs = named;
         }
+        login.ca_mark = self.ca_mark()?.or(login.ca_mark);
         login.client(self.ca)
     }
 
@@ -33,6 +34,10 @@ impl ClusterOptions<'_> {
     /// Returns the login for the given addresses, or the last login if none are given.
     pub fn saved_login(self) -> Result<Option<SavedLogin>, Failure> {
         Ok(SavedLogins::read()?.find(&self.base_urls()?))
+    }
+
+    pub fn ca_mark(self) -> Result<Option<String>, Failure> {
+        Ok(api_client::ca_mark(self.addrs)?.map(|mark| mark.to_string()))
     }
 
     pub fn base_urls(self) -> Result<Vec<String>, Failure> {

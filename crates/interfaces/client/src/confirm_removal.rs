@@ -2,20 +2,17 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use domain::{RepoName, is_same_source};
+use domain::RepoName;
 
-use super::{Client, Failure, output, storage};
+use super::{Client, Failure, output, storage, table};
 use api_model::operations::caches::ListCaches;
 use api_model::operations::environments::ListEnvironments;
-use api_model::operations::repos::GetRepo;
 use api_model::operations::secrets::ListSecrets;
 use api_model::operations::variables::ListVariables;
+use api_model::{Code, Problem};
 
-/// Asks the user to confirm removing a repository. Returns true without asking if there is no terminal.
-pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<bool, Failure> {
-    if !is_interactive() {
-        return Ok(true);
-    }
+/// Asks the user to confirm removing a repository. A script may remove only one without secrets.
+pub(super) async fn confirm_repo(client: &Client, name: &RepoName, json: bool) -> Result<bool, Failure> {
     let repo = || name.to_string();
     let environments = client.get(&ListEnvironments { repo: repo() }).await?.items;
     let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
@@ -39,45 +36,51 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
         .map(|(more, count, noun)| format!("{more}{}", common::text::count(count, noun)))
         .collect();
     let with = if removed.is_empty() { String::new() } else { format!(" with {}", removed.join(", ")) };
-    output::notice(&format!(
+    let loss = format!(
         "this removes {name}{with}; its runs stay, its webhooks are refused, and roles and tokens for its name end"
-    ));
-    confirm()
+    );
+    if secrets > 0 { confirm_last_copies(&loss, json) } else { Ok(json || confirm_loss(&loss)?) }
 }
 
-/// Asks the user to confirm a new clone URL that points to a different repository, because the change removes
-/// the existing secrets, variables and caches. Returns true without asking if there is no terminal.
-pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str) -> Result<bool, Failure> {
-    if !is_interactive() {
-        return Ok(true);
+/// Asks the user to confirm removing an environment, if it has secrets.
+pub(super) async fn confirm_environment(
+    client: &Client,
+    repo: &str,
+    name: &str,
+    json: bool,
+) -> Result<bool, Failure> {
+    let request = ListSecrets { repo: repo.to_owned(), environment: Some(name.to_owned()) };
+    match client.get(&request).await?.names.len() {
+        0 => Ok(true),
+        secrets => {
+            let loss = format!("this removes {name} with {}", common::text::count(secrets, "secret"));
+            confirm_last_copies(&table::one_line(&loss), json)
+        }
     }
-    // Ignore errors here. The caller's next request reports a bad URL or an unavailable cluster.
-    let (Ok(url), Ok(known)) = (git_url::parse(url), client.get(&GetRepo { repo: name.to_string() }).await)
-    else {
-        return Ok(true);
-    };
-    if is_same_source(&known.clone_url, &git_url::redacted(&url)) {
-        return Ok(true);
-    }
-    output::notice(&format!(
-        "the new URL leads to another repository, so this removes {name} of {} with its secrets, variables and \
-         caches; if it was only renamed or moved, add --renamed",
-        known.clone_url
-    ));
-    confirm()
 }
 
-/// Asks the user to confirm removing a member that holds the only copy of a log, artifact or cache. Returns
-/// true without asking if nothing would be lost or there is no terminal.
-pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool, Failure> {
-    if !is_interactive() {
-        return Ok(true);
+/// Asks the user to confirm removing a member that holds the only copy of something. Caches do not stop a script.
+pub(super) async fn confirm_member(client: &Client, member: &str, json: bool) -> Result<bool, Failure> {
+    let own = storage::fetch_node(client, member).await?;
+    let Some(only) = storage::describe_sole_copies(&own) else { return Ok(true) };
+
+    let loss = describe_loss(member, &only);
+    match own.logs + own.artifacts + own.statements {
+        0 => Ok(json || confirm_loss(&loss)?),
+        _ => confirm_last_copies(&loss, json),
     }
-    let Some(only) = storage::describe_sole_copies(&storage::fetch_node(client, member).await?) else {
-        return Ok(true);
-    };
-    output::notice(&describe_loss(member, &only));
-    confirm()
+}
+
+/// Like [`confirm_loss`], for what may exist nowhere else. Fails if nobody can be asked.
+pub(super) fn confirm_last_copies(loss: &str, json: bool) -> Result<bool, Failure> {
+    if json || !is_interactive() {
+        return Err(Problem::new(
+            Code::Conflict,
+            format!("{loss}\nhint: nothing was removed; add --yes to go on"),
+        )
+        .into());
+    }
+    confirm_loss(loss)
 }
 
 /// Says what would be lost and asks the user to confirm. Returns true without asking if there is no terminal.

@@ -142,7 +142,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let loss = format!(
                 "this removes {name} with its people, their tokens and their roles; its repositories lose its credentials"
             );
-            if !yes && !json && !confirm_removal::confirm_loss(&loss)? {
+            if !yes && !confirm_removal::confirm_last_copies(&loss, json)? {
                 return Ok(EXIT_REFUSED);
             }
             let answer = client.call(&RemoveConnection { connection: name.clone() }).await?;

@@ -27,7 +27,11 @@ pub async fn warn_of_failures(client: &Client, name: &RepoName) {
 }
 
 fn describe_failures(name: &RepoName, check: CredentialCheck) -> Vec<String> {
-    let errors = [("fetch", check.fetch_error), ("set commit statuses for", check.status_error)];
+    let errors = [
+        ("fetch", check.fetch_error),
+        ("set commit statuses for", check.status_error),
+        ("comment in", check.comment_error),
+    ];
     let describe = |(action, error): (&str, Option<String>)| {
         Some(format!("cannot {action} {name}: {}", table::one_line(&error?)))
     };

@@ -14,7 +14,7 @@ use api_model::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun};
 pub struct RunArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Delete only the logs of the run or job, with their annotations, summaries, failed tests and contacted hosts.
+    /// Delete only the logs of the run or job, in all attempts, with their annotations, summaries, failed tests and contacted hosts.
     #[arg(long)]
     logs: bool,
     /// Do not ask.
@@ -46,10 +46,11 @@ pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Fail
             )
             .into());
         }
-        (Target::Job(job), true) => {
-            (Some(job.to_string()), format!("the logs of {} in {label}", find_job(job, &view)?.key))
-        }
-        (Target::Run(_), true) => (None, format!("all logs of {label}")),
+        (Target::Job(job), true) => (
+            Some(job.to_string()),
+            format!("the logs of {} in all attempts of {label}", find_job(job, &view)?.key),
+        ),
+        (Target::Run(_), true) => (None, format!("the logs of all attempts of {label}")),
         (Target::Run(_), false) if view.run_attempts.len() > 1 => (
             None,
             format!("all {} attempts of {label}, with their logs and artifacts", view.run_attempts.len()),
@@ -65,18 +66,6 @@ pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Fail
     };
     let done = format!("deleted {}", count(answer.parse()?.deleted.len(), noun));
     output::print_result(&answer, &done, json)?;
-    let others = Vec::from_iter(
-        view.run_attempts
-            .iter()
-            .filter(|other| other.id != view.id)
-            .map(|other| format!("#{}", other.number)),
-    );
-    if args.logs && !others.is_empty() {
-        output::notice(&format!(
-            "the jobs that ran in {} have logs of their own, which stay unless a deleted log was shared with them",
-            others.join(", ")
-        ));
-    }
     Ok(0)
 }
 

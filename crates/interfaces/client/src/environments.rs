@@ -6,8 +6,9 @@ use clap::Subcommand;
 use common::duration;
 use domain::RepoName;
 
+use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, checkout_repo, output, run_view, table, times};
+use super::{Client, Failure, checkout_repo, confirm_removal, output, run_view, table, times};
 use api_model::Problem;
 use api_model::dto::{self, DeploymentView, EnvironmentView};
 use api_model::operations::deployments::ListDeployments;
@@ -44,6 +45,9 @@ pub enum Command {
         repo: Option<RepoName>,
         /// Name of the environment.
         name: String,
+        /// Remove it without asking, even if it has secrets.
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -123,8 +127,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 )));
             }
         }
-        Command::Remove { repo, name } => {
+        Command::Remove { repo, name, yes } => {
             let repo = checkout_repo::name_or_default(client, repo).await?;
+            if !yes && !confirm_removal::confirm_environment(client, &repo, &name, json).await? {
+                return Ok(EXIT_REFUSED);
+            }
             let answer =
                 client.call(&RemoveEnvironment { repo: repo.clone(), environment: name.clone() }).await?;
             output::print_result(&answer, &format!("the environment {name} of {repo} is removed"), json)?;

@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use domain::CaMark;
 use serde_json::json;
 
 use super::api_client::Reply;
@@ -51,20 +52,26 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
         warn_of_given_token(options);
         return Ok(0);
     }
+    let mut ca_mark = options.ca_mark()?;
     let mut earlier = None;
+    let mut earlier_mark = None;
     if let Some(before) = options.saved_login()? {
         earlier = before.client(options.ca).ok();
         ca_cert = ca_cert.or(before.ca_cert);
+        ca_mark = ca_mark.or(before.ca_mark);
+        earlier_mark = CaMark::in_token(&before.token);
         if addrs.is_empty() {
             addrs = before.addrs;
         }
     }
-    let token = if args.with_token { read_token()? } else { new_secret() };
-    let client = Client::with_ca(&addrs, &token, ca_cert.as_deref())?;
+    let mark = ca_mark.as_deref().and_then(|text| text.parse().ok()).or(earlier_mark);
+    let token = if args.with_token { read_token()? } else { new_secret(mark.unwrap_or_default()) };
+    let login = SavedLogin { addrs, token, ca_cert, ca_mark };
+    let client = login.client(None)?;
     let answer =
         if args.with_token { client.call(&GetMe {}).await? } else { confirm_in_browser(&client).await? };
     let me = answer.parse()?;
-    SavedLogins::remember(SavedLogin { addrs: client.addrs().to_vec(), token, ca_cert })?;
+    SavedLogins::remember(SavedLogin { addrs: client.addrs().to_vec(), ..login })?;
     let until = me.token.expires_at.map(|end| format!(" until {}", common::text::rfc3339(end)));
     let done = format!("signed in to {} as {}{}", client.addr(), me.name, until.unwrap_or_default());
     output::print_result(&answer, &done, json)?;

@@ -69,7 +69,7 @@ pub enum Command {
         limit: Limit,
     },
     /// Remove a repository with its secrets, variables, environments and caches; its runs stay. Asks first on
-    /// a terminal.
+    /// a terminal. A script needs --yes if it has secrets.
     Remove {
         /// Name of the repository.
         name: RepoName,
@@ -135,6 +135,9 @@ pub struct AddArgs {
     /// Keep its secrets, caches and runs although the URL changes, because it is still the same repository.
     #[arg(long)]
     renamed: bool,
+    /// Give the name to the other repository at the new URL, and delete the old one's secrets, variables and caches.
+    #[arg(long, conflicts_with = "renamed")]
+    replace: bool,
     /// Store tokens and keys without trying them.
     #[arg(long)]
     no_check: bool,
@@ -162,6 +165,7 @@ impl AddArgs {
             forge_id: self.forge_id,
             forge_owner_id: self.forge_owner_id,
             renamed: self.renamed,
+            replace: self.replace,
             options: self.options.0,
         })
     }
@@ -190,7 +194,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::List { limit } => list(client, limit, json).await?,
         Command::Remove { name, yes } => {
-            if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
+            if !yes && !confirm_removal::confirm_repo(client, &name, json).await? {
                 return Ok(EXIT_REFUSED);
             }
             let answer = client.call(&RemoveRepo { repo: name.to_string() }).await?;
@@ -217,20 +221,11 @@ async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failu
         }
     };
     let body = args.body(clone_url)?;
-    if !body.renamed && !json && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await? {
-        return Ok(EXIT_REFUSED);
-    }
     let answer = repo_options::put_repo(client, &name, &body).await?;
-    let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
+    let PutRepoReply { existed, dropped_secrets, .. } = answer.parse()?;
     let done = if existed { "changed" } else { "added" };
     output::print_result(&answer, &format!("repository {name} is {done}{hooks}"), json)?;
 
-    if replaced {
-        output::notice(
-            "the new URL leads to another repository, which starts without the old one's variables, \
-             caches, runs and rights; --renamed would have kept them",
-        );
-    }
     let has_access_list = body.options.values().any(|(row, _)| is_access_list(row.key()));
     if !json && (has_access_list || body.options.get(&SHARES_ACTIONS) == Some(true)) {
         table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;

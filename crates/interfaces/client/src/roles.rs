@@ -14,21 +14,10 @@ const WHO_HELP: &str = "Person's name or id, or group:NAME for an organisation, 
 pub enum Command {
     /// List the roles that administrators have given; those from a forge are not listed.
     List,
-    /// Give a role to a person or group, or replace the role's repositories.
-    #[command(visible_alias = "edit")]
-    Add {
-        /// Role to give.
-        role: RoleName,
-        #[arg(help = WHO_HELP)]
-        who: String,
-        /// Repository that a viewer, developer or maintainer has the role for, or a prefix such as 'acme/*'; can
-        /// be repeated, and replaces the list.
-        #[arg(long = "repo", value_name = "REPO")]
-        repos: Vec<String>,
-        /// Give the role for ad hoc jobs, in addition to the repositories of --repo.
-        #[arg(long)]
-        ad_hoc: bool,
-    },
+    /// Give a role to a person or group, or add repositories to it.
+    Add(GiveArgs),
+    /// Replace the repositories of a role.
+    Edit(GiveArgs),
     /// Take a role from a person or group.
     Remove {
         /// Role to take.
@@ -36,6 +25,21 @@ pub enum Command {
         #[arg(help = WHO_HELP)]
         who: String,
     },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct GiveArgs {
+    /// Role to give.
+    role: RoleName,
+    #[arg(help = WHO_HELP)]
+    who: String,
+    /// Repository that a viewer, developer or maintainer has the role for, or a prefix such as 'acme/*'; can
+    /// be repeated.
+    #[arg(long = "repo", value_name = "REPO")]
+    repos: Vec<String>,
+    /// Give the role for ad hoc jobs, in addition to the repositories of --repo.
+    #[arg(long)]
+    ad_hoc: bool,
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
@@ -48,14 +52,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let format = ListFormat { noun: "roles", columns: &["who", "role", "for"], row: &row };
             format.print(&client.call(&ListRoles {}).await?, json)?;
         }
-        Command::Add { role, who, repos, ad_hoc } => {
-            let body = dto::PutRole { repos, ad_hoc };
-            let answer = client.call_with(&PutRole { role: role.as_str().to_owned(), who }, &body).await?;
-            let PutRoleReply { who, warnings } = answer.parse()?;
-            let given = RoleView { who, role, repos: body.repos, ad_hoc };
-            output::print_result(&answer, &format!("{} has the role {}", given.who, describe(&given)), json)?;
-            output::warn(&warnings);
-        }
+        Command::Add(args) => give(client, args, true, json).await?,
+        Command::Edit(args) => give(client, args, false, json).await?,
         Command::Remove { role, who } => {
             let answer = client.call(&RemoveRole { role: role.as_str().to_owned(), who }).await?;
             let done = format!("{} no longer has the role {}", answer.parse()?.who, role.as_str());
@@ -63,6 +61,18 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+async fn give(client: &Client, args: GiveArgs, add: bool, json: bool) -> Result<(), Failure> {
+    let GiveArgs { role, who, repos, ad_hoc } = args;
+    let body = dto::PutRole { repos, ad_hoc, add };
+    let answer = client.call_with(&PutRole { role: role.as_str().to_owned(), who }, &body).await?;
+
+    let PutRoleReply { who, warnings } = answer.parse()?;
+    let given = RoleView { who, role, repos: body.repos, ad_hoc };
+    output::print_result(&answer, &format!("{} has the role {}", given.who, describe(&given)), json)?;
+    output::warn(&warnings);
+    Ok(())
 }
 
 /// Formats a role as `operator` or `viewer for acme/*`.

@@ -15,12 +15,17 @@ pub struct SavedLogin {
     pub token: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_cert: Option<PathBuf>,
+    /// The mark of the link with which the person has signed in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_mark: Option<String>,
 }
 
 impl SavedLogin {
     /// Creates a client for the cluster. `ca` replaces the remembered certificate authorities.
     pub fn client(&self, ca: Option<&Path>) -> Result<Client, Failure> {
-        Client::with_ca(&self.addrs, &self.token, ca.or(self.ca_cert.as_deref()))
+        let fragment = self.ca_mark.as_ref().map(|mark| format!("#{mark}")).unwrap_or_default();
+        let links = Vec::from_iter(self.addrs.iter().map(|addr| format!("{addr}{fragment}")));
+        Client::with_ca(&links, &self.token, ca.or(self.ca_cert.as_deref()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::api_client::is_loopback;
 use super::reference::Reference;
 use super::target::Target;
 use super::{Client, Failure, output, resolve, run_view, times};
@@ -16,6 +17,9 @@ pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Res
     let url = format!("{}{}{next}", client.addr(), link.path);
     output::print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
     if !json {
+        if is_loopback(client.addr()) && link.url.starts_with("https://") {
+            output::notice(&format!("from another machine, open {}{next}", link.url));
+        }
         let expires = times::relative(Some(link.expires_at));
         output::notice(&format!("the link signs in once, with your token's right, and expires {expires}"));
     }

@@ -96,7 +96,10 @@ pub(super) fn run_buttons(visit: &Visit, queries: &RunQueries, id: RunId, run: &
 fn is_harmless_rerun(queries: &RunQueries, run: &Run, jobs: &[JobId]) -> bool {
     run.event.kind.builds_pull_request()
         && run.event.approval_cause(true).is_none()
-        && jobs.iter().filter_map(|id| queries.job(*id)).all(|job| job.environment.is_none())
+        && jobs
+            .iter()
+            .filter_map(|id| queries.job(*id))
+            .all(|job| job.environment.is_none() && job.condition != domain::Condition::Approval)
 }
 
 /// Renders the drain button in the heading of a node's page, for operators only.

@@ -1,7 +1,7 @@
 //! Reads and writes the cookies of the pages.
 
 use api::Api;
-use api::request::Request;
+use api::request::{Channel, Request};
 use warp::http::{HeaderValue, header};
 use warp::reply::Response;
 
@@ -35,6 +35,7 @@ impl Cookie {
         let (origin, prefix) = api.http.public_origin_and_path();
         let public_host = origin.strip_prefix("https://");
         let is_https = api.http.is_tls()
+            || request.channel == Channel::Https
             || request.header("x-forwarded-proto") == Some("https")
             || public_host.is_some_and(|host| request.header("host") == Some(host));
         let name = self.name(api);

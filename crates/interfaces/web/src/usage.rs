@@ -64,7 +64,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         @if !findings.is_empty() { (card(&waste_title, waste_list)) }
         @if !sizes.is_empty() { (table_card("Jobs whose size is far from their need", &["Repository", "Workflow", "Job", "Finding"], "", advice)) }
         (omitted_count(sizes.len(), MAX_ROWS))
-        @if months.is_empty() { div.card { p.empty { "No job has ended in this time." } } }
+        @if months.is_empty() { div.card { p.empty { (visit.unless_roleless("No job has ended in this time.")) } } }
         @for rows in months.iter().take(shown) { (month_card(rows)) }
         @if months.len() > shown { p.muted { "To see earlier months, choose a period." } }
     };

@@ -9,7 +9,7 @@ use api::declaration::QueryParam;
 use api::health::Report;
 use api::operations::sessions::SignedIn;
 use api::query::{Queries, Runs};
-use api::request::Request;
+use api::request::{Channel, Request};
 use api::{Answer, Api, Code, Operation, Output, Problem, auth};
 use bytes::Bytes;
 use domain::{Right, Subject};
@@ -25,6 +25,9 @@ use crate::{reply, sign_in};
 
 /// Maximum number of other nodes that a page lists for failover.
 const MAX_PEERS: usize = 4;
+/// The name that a cluster gives its first token, and what the pages call its holder.
+pub(super) const FIRST_TOKEN: &str = "bootstrap";
+pub(super) const FIRST_TOKEN_SHOWN: &str = "Administrator";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 pub(super) struct Visit {
@@ -163,6 +166,13 @@ impl Visit {
         self.queries().require(right, subject)
     }
 
+    /// Returns the text for an empty list, unless the list is empty because the visitor may see no repository.
+    pub(super) fn unless_roleless(&self, text: &'static str) -> &'static str {
+        let queries = self.queries();
+        let sees_any = queries.sees_everything() || queries.repo_names().next().is_some();
+        if sees_any || self.caller.is_anonymous() { text } else { "You have no role for any repository." }
+    }
+
     pub(super) fn time(&self, at: u64) -> Markup {
         crate::html::widgets::time(at, self.now)
     }
@@ -186,8 +196,7 @@ impl Visit {
         let health = super::health::banner(&self.health, sees_cluster);
         let is_administrator = queries.has_right(Right::Admin, Subject::Cluster);
         let name = match queries.viewer_name().unwrap_or_default() {
-            // The cluster gives its first token this name.
-            "bootstrap" if is_administrator && !queries.is_person() => "Administrator".to_owned(),
+            FIRST_TOKEN if is_administrator && !queries.is_person() => FIRST_TOKEN_SHOWN.to_owned(),
             name => name.to_owned(),
         };
         Viewer::SignedIn(Account { name, csrf: self.csrf(), peers, health, sees_cluster, is_administrator })
@@ -196,7 +205,8 @@ impl Visit {
     /// Returns the origins of the nodes that the browser can fail over to. Returns none behind a proxy: the
     /// proxy handles failover, and the browser may not be able to reach the nodes directly.
     fn peers(&self, queries: &Queries) -> Vec<String> {
-        let (scheme, port) = if self.api.http.is_tls() { ("https", ":443") } else { ("http", ":80") };
+        let is_https = self.api.http.is_tls() || self.request.channel == Channel::Https;
+        let (scheme, port) = if is_https { ("https", ":443") } else { ("http", ":80") };
         let host = self.request.header("host").unwrap_or_default();
         let is_here = |addr: &str| addr.strip_suffix(port).unwrap_or(addr).eq_ignore_ascii_case(host);
         if !queries.peers().any(|(_, node)| is_here(&node.http_addr)) {

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::machine::AgentMachine;
 use super::{hashes, node_runtime, trees};
 use attempt::machine::files::{
-    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
+    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, JobFile, MAX_EDITED_BYTES, MachineFiles,
     NewReports, REPORT_LIMITS, TreeCopy,
 };
 use attempt::machine::step::StepContext;
@@ -79,9 +79,12 @@ impl MachineFiles for AgentMachine {
         self.agent().files_outside_steps().read(&Path::new(&workspace.path).join(path), limit).ok()
     }
 
-    fn edit(&self, workspace: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
+    fn edit(&self, workspace: &Workspace, file: &JobFile, change: &dyn Fn(&mut String)) -> io::Result<()> {
         let files = self.agent().files_outside_steps();
-        let path = Path::new(&workspace.path).join(path);
+        let path = match file {
+            JobFile::InWorkspace(path) => Path::new(&workspace.path).join(path),
+            JobFile::Temporary(name) => self.agent().path(&format!("temp/{name}")).into(),
+        };
         let file = files
             .inspect(&path)?
             .filter(|file| file.kind == FileKind::File)

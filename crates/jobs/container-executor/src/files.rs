@@ -19,7 +19,7 @@ use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
 use super::{artifact_files, node_runtime};
 use attempt::machine::files::{
-    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
+    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, JobFile, MAX_EDITED_BYTES, MachineFiles,
     NewReports, TreeCopy,
 };
 use attempt::machine::step::StepContext;
@@ -41,8 +41,11 @@ impl MachineFiles for ContainerMachine {
         hashes::read_workspace_file(&self.folders.workspace, workspace.path.as_ref(), path, limit)
     }
 
-    fn edit(&self, _: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
-        let root = self.folders.workspace.open()?;
+    fn edit(&self, _: &Workspace, file: &JobFile, change: &dyn Fn(&mut String)) -> io::Result<()> {
+        let (root, path) = match file {
+            JobFile::InWorkspace(path) => (self.folders.workspace.open()?, path.as_path()),
+            JobFile::Temporary(name) => (self.folders.temp.open()?, Path::new(name)),
+        };
         // Opening a named pipe must not wait.
         let file = File::from(safe_fs::open_beneath(root.as_fd(), path, OFlags::RDWR | OFlags::NONBLOCK)?);
         if !file.metadata().is_ok_and(|found| found.is_file() && found.len() < MAX_EDITED_BYTES) {
@@ -65,13 +68,14 @@ impl MachineFiles for ContainerMachine {
         owner: FileOwner,
     ) -> BoxFuture<'_, io::Result<String>> {
         Box::pin(async move {
+            let mode = Mode::from(if owner == FileOwner::AllOfJob { 0o644 } else { 0o600 });
             let owner = match owner {
-                FileOwner::Job => self.directories.owner().await?,
+                FileOwner::Job | FileOwner::AllOfJob => self.directories.owner().await?,
                 FileOwner::Node => None,
             };
             let temp = self.folders.temp.clone();
             let path = format!("{}/{name}", self.temp_in_job());
-            blocking(move || write_private_file(&temp.open()?, &name, &text, owner)).await?;
+            blocking(move || write_private_file(&temp.open()?, &name, &text, owner, mode)).await?;
             Ok(path)
         })
     }
@@ -120,12 +124,13 @@ impl MachineFiles for ContainerMachine {
     }
 }
 
-/// Creates a file with mode 0600. Follows no symlink, because the job can write to the directory.
+/// Creates a file. Follows no symlink, because the job can write to the directory.
 fn write_private_file(
     directory: &OwnedFd,
     name: &str,
     text: &str,
     owner: Option<(u32, u32)>,
+    mode: Mode,
 ) -> io::Result<()> {
     // An interrupted try of this step may have left the file behind.
     if let Err(error) = unlinkat(directory, name, AtFlags::empty())
@@ -134,7 +139,9 @@ fn write_private_file(
         return Err(error.into());
     }
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = openat(directory.as_fd(), name, flags, Mode::from(0o600))?;
+    let file = openat(directory.as_fd(), name, flags, mode)?;
+    // The node's umask must not narrow the mode.
+    rustix::fs::fchmod(&file, mode)?;
     if let Some((user, group)) = owner {
         fchown(&file, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::{Notification, NotificationId, NotificationTarget, Sealed, WebhookFormat};
+use reqwest::Url;
 use secrets::{NOTIFICATION_RULES_SCOPE, Purpose, Vault};
 
 pub use mail::{MailSettings, Mailer};
@@ -67,6 +68,8 @@ pub type DeliveredAddresses = BTreeSet<String>;
 pub struct Settings {
     /// The URL at which people reach the cluster, without a `/` at the end.
     pub base_url: String,
+    /// The port of `http.listen`, which takes both HTTP and HTTPS.
+    pub http_port: u16,
     pub vault: Vault,
     pub mailer: Option<Mailer>,
     /// Time limit for one request or mail.
@@ -77,6 +80,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             base_url: "http://127.0.0.1:7070".to_owned(),
+            http_port: 7070,
             vault: Vault::default(),
             mailer: None,
             timeout: Duration::from_secs(15),
@@ -92,6 +96,19 @@ impl Settings {
     pub fn with_cluster_settings(&self, state: &cluster_state::ClusterState) -> Self {
         let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
         Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
+    }
+
+    /// Returns `base_url` for requests that carry a credential: with HTTPS, if it names a node's own port on a network.
+    /// `base_url` itself stays plain there, because forges and clouds do not trust the cluster's CA.
+    #[must_use]
+    pub fn encrypted_url(&self) -> String {
+        let is_exposed = |url: Url| {
+            url.port() == Some(self.http_port) && !url.host_str().is_some_and(domain::is_loopback_host)
+        };
+        match self.base_url.strip_prefix("http://") {
+            Some(rest) if Url::parse(&self.base_url).is_ok_and(is_exposed) => format!("https://{rest}"),
+            _ => self.base_url.clone(),
+        }
     }
 
     /// Validates a webhook's URL and secret, and encrypts both for the notification rule named `rule`.

@@ -19,6 +19,7 @@ fn file(text: &str) -> Result<NamedTempFile> {
 fn settings(mail: Option<MailSettings>) -> Result<Settings> {
     Ok(Settings {
         base_url: "https://ci.example.com".to_owned(),
+        http_port: 7070,
         vault: Vault::read(file(&"ab".repeat(32))?.path())?,
         mailer: mail.as_ref().map(Mailer::new).transpose()?,
         timeout: Duration::from_secs(60),

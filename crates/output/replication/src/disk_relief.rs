@@ -1,13 +1,13 @@
-//! Makes this peer's copies fit on its disk: caches go, copies move, and only then history gives way (docs/adr/0076).
+//! Makes this peer's copies fit on its disk: caches go, and copies move. Nothing goes before its time (docs/adr/0076).
 
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use cluster_state::{ReplicaPolicy, RoomSamples};
+use cluster_state::{DiskSamples, ReplicaPolicy};
 use common::error::with_context;
 use common::tasks::Task;
-use domain::{Blob, CopyLocation, Timestamp};
+use domain::{Blob, Capability, CopyLocation, Timestamp};
 use metrics::counter;
 use state_machine::{AddCopies, DropCopies, ReliefStep, RelieveDisk};
 use storage::blobs::{Blobs, DiskSpace};
@@ -15,7 +15,7 @@ use traced::blocking;
 
 use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, FetchError};
-use crate::metrics::{COPIED_BYTES, EARLY_REMOVALS};
+use crate::metrics::COPIED_BYTES;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// One part in this many of a disk should stay free. Copies may always take as much, whatever else fills it.
@@ -26,7 +26,10 @@ const MIN_FREE_RESERVES: u64 = 4;
 /// What this peer has measured of its disk.
 #[derive(Default)]
 pub(crate) struct DiskGauge {
-    room: RoomSamples,
+    /// How many bytes its copies could take.
+    room: DiskSamples,
+    /// How many bytes were left until it would refuse work.
+    free: DiskSamples,
     /// How many more bytes it takes from peers under pressure.
     spare: u64,
 }
@@ -62,6 +65,7 @@ impl ClusterStorage {
     /// Takes one sample of the disk, and the next step if the samples show pressure.
     pub async fn relieve_disk(&self, space: DiskSpace, now: Timestamp) -> io::Result<()> {
         let node = self.parts.node;
+        self.forecast(space, now).await?;
         let Some(room) = self.sample_room(space, now).await? else { return Ok(()) };
         let state = self.parts.replica.state();
         if room == u64::MAX && !state.is_under_pressure(node) {
@@ -82,23 +86,26 @@ impl ClusterStorage {
             tracing::warn!(caches = caches.len(), "removing caches, because this disk is short of room");
             return take(ReliefStep::EvictCaches(caches)).await;
         }
-        // With a bucket, copies leave this disk as soon as the bucket works again.
-        if excess == 0 || self.move_copies(own, excess).await? || self.uses_bucket(&state) {
-            return Ok(());
-        }
-        let state = self.parts.replica.state();
-        let lasting_excess = stored.saturating_sub(self.activity.disk.lock().room.lasting());
-        let removal = state_machine::history_to_shorten(&state, node, lasting_excess);
-        let removals = removal.len();
-        if removals > 0 && state.has_lasting_pressure(node, now) {
-            take(ReliefStep::ShortenHistory(removal)).await?;
-            counter!(EARLY_REMOVALS).increment(removals as u64);
-            tracing::warn!(
-                removals,
-                "removed old logs, artifacts or runs early, because this disk is too small"
-            );
+        if excess > 0 {
+            self.move_copies(own, excess).await?;
         }
         Ok(())
+    }
+
+    async fn forecast(&self, space: DiskSpace, now: Timestamp) -> io::Result<()> {
+        let days_left = {
+            let mut gauge = self.activity.disk.lock();
+            gauge.free.add(now, space.free.saturating_sub(self.parts.blobs.reserve()));
+            gauge.free.days_left()
+        };
+
+        let node = self.parts.node;
+        let state = self.parts.replica.state();
+        let recorded = state.disk_pressure.get(&node).and_then(|known| *known.days_left);
+        if days_left == recorded || !state.release.has(Capability::DiskForecasts) {
+            return Ok(());
+        }
+        self.record(RelieveDisk { node, step: ReliefStep::Forecast(days_left) }).await
     }
 
     /// Returns how many bytes this peer's copies may take. None until it has watched a tight disk for long enough.
@@ -118,8 +125,8 @@ impl ClusterStorage {
         Ok(if room == u64::MAX { Some(room) } else { gauge.room.recent() })
     }
 
-    /// Moves up to `excess` bytes to peers with room, the largest blobs first. Returns whether any has moved.
-    async fn move_copies(&self, mut own: Vec<Blob>, excess: u64) -> io::Result<bool> {
+    /// Moves up to `excess` bytes to peers with room, the largest blobs first.
+    async fn move_copies(&self, mut own: Vec<Blob>, excess: u64) -> io::Result<()> {
         let from = self.parts.node;
         own.sort_unstable_by_key(|blob| std::cmp::Reverse(blob.size));
         let mut moved = 0;
@@ -145,7 +152,6 @@ impl ClusterStorage {
                     refusals.insert(to, blob.size);
                     continue;
                 }
-                // That peer may have room, so no history goes instead.
                 copied.map_err(|error| {
                     io::Error::other(with_context(
                         format!("cannot move a copy to {}", self.name(place)),
@@ -159,6 +165,6 @@ impl ClusterStorage {
                 break;
             }
         }
-        Ok(moved > 0)
+        Ok(())
     }
 }

@@ -8,7 +8,6 @@ pub(crate) const COPIED_BYTES: &str = "troupe_storage_copied_bytes_total";
 pub(crate) const BAD_COPIES: &str = "troupe_storage_bad_copies_total";
 pub(crate) const FINISHED_WITHOUT_COPIES: &str = "troupe_storage_finished_without_copies_total";
 pub(crate) const ARCHIVED_RUNS: &str = "troupe_history_archived_runs_total";
-pub(crate) const EARLY_REMOVALS: &str = "troupe_history_early_removals_total";
 pub(crate) const UNINDEXED_BLOBS: &str = "troupe_history_unindexed_blobs";
 
 /// Describes the metrics, and starts the counters at 0.
@@ -25,15 +24,11 @@ pub fn describe() {
         "Attempts of this node that ended before their output was copied"
     );
     describe_counter!(ARCHIVED_RUNS, "Finished runs that this node moved out of memory while it led");
-    describe_counter!(
-        EARLY_REMOVALS,
-        "Bundles and segments of old runs that went early because this node's disk is too small"
-    );
     describe_gauge!(
         UNINDEXED_BLOBS,
         "Blobs that this node could not add to an index: runs, audit or statements"
     );
-    for name in [COPIED_BYTES, BAD_COPIES, FINISHED_WITHOUT_COPIES, ARCHIVED_RUNS, EARLY_REMOVALS] {
+    for name in [COPIED_BYTES, BAD_COPIES, FINISHED_WITHOUT_COPIES, ARCHIVED_RUNS] {
         counter!(name).increment(0);
     }
 }

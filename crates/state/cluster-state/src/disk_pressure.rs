@@ -1,85 +1,57 @@
 //! Decides when a peer's disk is too small for its copies, and what gives way (docs/adr/0076).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use domain::limits::DAY_MILLIS;
-use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Blob, CacheId, CopyLocation, DiskPressure, LASTING_MILLIS, NodeId, Timestamp};
+use domain::{CacheId, CopyLocation, NodeId, Timestamp};
 
 use crate::ClusterState;
 
 /// What jobs use for less time than this is no pressure.
 const BRIEF_MILLIS: u64 = 10 * 60 * 1000;
+/// The most space within this time is what a disk has without the files of running jobs.
+const WINDOW_MILLIS: u64 = DAY_MILLIS / 2;
+/// A week has as many idle days as any other.
+const WATCHED_MILLIS: u64 = 7 * DAY_MILLIS;
+/// Health warns this many days before a disk is full.
+const WARNING_DAYS: u64 = 10;
+/// Bounds the size of one command.
+const MAX_EVICTIONS: usize = 64;
 
-/// Nothing goes sooner than this, which is all that the defaults of releases up to 0.3 have kept.
-pub const MIN_HISTORY_MILLIS: u64 = 30 * DAY_MILLIS;
-
-/// One audit record must have room to name all that a command removes.
-const MAX_REMOVALS: usize = 64;
-
-/// A peer's samples of how many bytes its copies could take, oldest first.
+/// A peer's samples of a number of bytes on its disk, oldest first.
 #[derive(Debug, Default)]
-pub struct RoomSamples(VecDeque<(Timestamp, u64)>);
+pub struct DiskSamples(VecDeque<(Timestamp, u64)>);
 
-impl RoomSamples {
-    pub fn add(&mut self, now: Timestamp, room: u64) {
-        self.0.retain(|(at, _)| *at < now && !is_lifted(Rule::LastingPressure));
-        self.0.push_back((now, room));
-        while self.0.get(1).is_some_and(|(at, _)| now.millis_since(*at) >= LASTING_MILLIS) {
-            self.0.pop_front();
-        }
+impl DiskSamples {
+    pub fn add(&mut self, now: Timestamp, bytes: u64) {
+        self.0.retain(|(at, _)| *at < now && now.millis_since(*at) <= WATCHED_MILLIS);
+        self.0.push_back((now, bytes));
     }
 
-    /// Returns the most room of the last minutes.
+    /// Returns the most bytes of the last minutes. None if the samples do not reach that far back.
     #[must_use]
     pub fn recent(&self) -> Option<u64> {
-        self.most_within(BRIEF_MILLIS)
-    }
-
-    /// Returns None if the samples do not reach that far back.
-    fn most_within(&self, millis: u64) -> Option<u64> {
         let (now, _) = self.0.back()?;
-        let is_early = |at: Timestamp| now.millis_since(at) >= millis || is_lifted(Rule::LastingPressure);
-        let first = self.0.iter().rposition(|(at, _)| is_early(*at))?;
-        self.0.range(first..).map(|(_, room)| *room).max()
+        let first = self.0.iter().rposition(|(at, _)| now.millis_since(*at) >= BRIEF_MILLIS)?;
+        self.0.range(first..).map(|(_, bytes)| *bytes).max()
     }
 
-    /// Returns the most room of the last day, so that scratch files never add to what is removed.
+    /// Returns in how many days the bytes run out, if that is soon. Needs the samples of a day.
     #[must_use]
-    pub fn lasting(&self) -> u64 {
-        self.most_within(LASTING_MILLIS).unwrap_or(u64::MAX)
-    }
-}
+    pub fn days_left(&self) -> Option<u16> {
+        let ((start, _), (now, _)) = self.0.front().zip(self.0.back())?;
+        let between =
+            now.millis_since(*start).checked_sub(WINDOW_MILLIS).filter(|time| *time >= WINDOW_MILLIS)?;
+        let first = self.0.iter().filter(|(at, _)| at.millis_since(*start) <= WINDOW_MILLIS);
+        let last = self.0.iter().filter(|(at, _)| now.millis_since(*at) <= WINDOW_MILLIS);
+        let before = first.map(|(_, bytes)| *bytes).max()?;
+        let left = last.map(|(_, bytes)| *bytes).max()?;
 
-/// Counts the bytes that removals free on one node. A blob frees its bytes only with its last reference.
-pub struct FreedBytes<'a> {
-    pub state: &'a ClusterState,
-    pub node: NodeId,
-}
-
-impl FreedBytes<'_> {
-    pub fn by(&self, blobs: impl Iterator<Item = Blob>) -> u64 {
-        let mut uses = BTreeMap::<Blob, u32>::new();
-        blobs.for_each(|blob| *uses.entry(blob).or_default() += 1);
-        let is_freed = |blob: &Blob, uses: u32| {
-            let copies = self.state.copies.get(&blob.digest);
-            copies.is_some_and(|all| all.uses <= uses && all.places.contains(&CopyLocation::Node(self.node)))
-        };
-        uses.iter().filter(|(blob, uses)| is_freed(blob, **uses)).map(|(blob, _)| blob.size).sum()
+        let used_per_day =
+            u128::from(before.saturating_sub(left)) * u128::from(DAY_MILLIS) / u128::from(between);
+        let days = u128::from(left).checked_div(used_per_day)?;
+        (days <= WARNING_DAYS.into()).then_some(days as u16)
     }
-}
-
-/// Returns the first of `candidates` that together free `bytes`. Each comes with what it frees.
-pub fn enough_for<T>(mut bytes: u64, candidates: impl Iterator<Item = (T, u64)>) -> Vec<T> {
-    let mut chosen = Vec::new();
-    for (one, freed) in candidates.filter(|(_, freed)| *freed > 0).take(MAX_REMOVALS) {
-        if bytes == 0 {
-            break;
-        }
-        bytes = bytes.saturating_sub(freed);
-        chosen.push(one);
-    }
-    chosen
 }
 
 impl ClusterState {
@@ -88,19 +60,21 @@ impl ClusterState {
         self.disk_pressure.get(&node).is_some_and(|pressure| pressure.since.is_some())
     }
 
-    /// Returns whether health has warned long enough of this node's disk.
-    #[must_use]
-    pub fn has_lasting_pressure(&self, node: NodeId, now: Timestamp) -> bool {
-        let deadline = self.disk_pressure.get(&node).and_then(DiskPressure::deadline);
-        deadline.is_some_and(|deadline| self.has_passed(deadline, now) || is_lifted(Rule::LastingPressure))
-    }
-
     /// Returns the least recently used caches that take `bytes` on a node, or some of them.
     #[must_use]
-    pub fn caches_to_evict(&self, node: NodeId, bytes: u64) -> Vec<CacheId> {
+    pub fn caches_to_evict(&self, node: NodeId, mut bytes: u64) -> Vec<CacheId> {
         let mut caches = Vec::from_iter(self.caches.iter());
         caches.retain(|(_, cache)| self.copy_locations(&cache.digest).contains(&CopyLocation::Node(node)));
         caches.sort_by_key(|(_, cache)| cache.used_at);
-        enough_for(bytes, caches.into_iter().map(|(id, cache)| (id.clone(), cache.size)))
+
+        let mut chosen = Vec::new();
+        for (id, cache) in caches.into_iter().filter(|(_, cache)| cache.size > 0).take(MAX_EVICTIONS) {
+            if bytes == 0 {
+                break;
+            }
+            bytes = bytes.saturating_sub(cache.size);
+            chosen.push(id.clone());
+        }
+        chosen
     }
 }

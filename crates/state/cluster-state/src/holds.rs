@@ -123,9 +123,19 @@ impl ClusterState {
     /// Returns why a run has needed approval as a whole.
     #[must_use]
     pub fn approval_cause(&self, id: RunId) -> Option<domain::ApprovalCause> {
+        if self.only_asks_for_approval(id) {
+            return Some(domain::ApprovalCause::DroppedWorkflow);
+        }
+
         let run = self.runs.get(&id)?;
         let repo = run.repo.and_then(|repo| self.repos.get(&repo));
         run.event.approval_cause(repo.is_some_and(|repo| crate::options::APPROVE_FORKS.get(repo)))
+    }
+
+    /// Returns whether the run stands for a workflow that its pull request drops.
+    #[must_use]
+    pub fn only_asks_for_approval(&self, run: RunId) -> bool {
+        self.jobs.get(&JobId { run, index: 0 }).is_some_and(|job| job.condition == Condition::Approval)
     }
 
     /// Returns whether a run or one of its jobs cannot go on without an approval.
@@ -215,7 +225,7 @@ impl ClusterState {
 /// considers indirect dependencies too.
 pub fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
     match condition {
-        Condition::Always => true,
+        Condition::Always | Condition::Approval => true,
         Condition::Never => false,
         Condition::Success => ancestors.all(|outcome| outcome == Outcome::Succeeded),
         Condition::Failure => ancestors.any(Outcome::is_failure),

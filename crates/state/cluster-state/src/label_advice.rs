@@ -4,26 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use common::shell::quote_if_needed;
-use domain::{FORKS_LABEL, JobDefinition, JobId, JobState, Labels, RepoId};
+use domain::{FORKS_LABEL, JobDefinition, JobId, JobState, Labels, RepoId, kinds_of};
 
 use crate::ClusterState;
 
 /// A number with this many digits is taken for the id of a run.
 const RUN_ID_DIGITS: usize = 7;
-/// Words in labels that ask for another system, processor or device. Their jobs cannot run just anywhere.
-const KINDS: [&[&str]; 9] = [
-    &["windows", "win"],
-    &["macos", "mac", "darwin", "osx"],
-    &["freebsd", "openbsd", "netbsd"],
-    &["arm", "aarch", "armv", "armhf", "graviton"],
-    &["gpu", "cuda", "nvidia", "rocm", "tpu", "a100", "h100", "g4dn", "g5", "g6", "l4", "t4"],
-    &["ppc", "powerpc"],
-    &["riscv", "risc"],
-    &["s390", "s390x"],
-    &["loongarch", "loong"],
-];
-/// The first entries of [`KINDS`] are operating systems.
-const OTHER_SYSTEMS: usize = 3;
 
 /// Why no node can take a job, and what would help.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,7 +106,7 @@ impl ClusterState {
         // The table is not applied to its own results, nor to the repository's labels.
         let leads_to_it = |asked: &&str| {
             self.policy()
-                .runs_on_target(asked)
+                .runs_on_target(asked, self.release)
                 .map_or(asked == label, |target| target.labels.contains(*label))
         };
         let of_repo = repo
@@ -149,7 +135,7 @@ pub fn suggest_mapping<'a>(
 
     // A label that names no system means Linux. The processor may be any, but the usual one goes first.
     let is_other_system =
-        |offer: &&Labels| kinds_of_offer(offer).difference(&kinds).any(|kind| *kind < OTHER_SYSTEMS);
+        |offer: &&Labels| kinds_of_offer(offer).difference(&kinds).any(|kind| kind.is_system());
     let offers = offers.into_iter().filter(|offer| !is_other_system(offer));
     let candidates = offers.flat_map(|offer| offer.iter().map(move |own| (own, offer)));
     let candidates = candidates.filter(|(own, _)| *own != FORKS_LABEL && kinds_of(own).is_superset(&kinds));
@@ -172,14 +158,6 @@ fn is_misspelling(label: &str, offered: &str) -> bool {
     plain.len() > 4
         && !plain.contains(char::is_numeric)
         && strsim::damerau_levenshtein(&plain, &simplify(offered)) <= 1
-}
-
-/// Returns the indexes in [`KINDS`] that a label names.
-fn kinds_of(label: &str) -> BTreeSet<usize> {
-    let label = label.to_ascii_lowercase();
-    let mut words = Vec::from_iter(label.split(|c: char| !c.is_ascii_alphabetic()));
-    words.extend(label.split(|c: char| !c.is_ascii_alphanumeric()));
-    (0..KINDS.len()).filter(|kind| KINDS[*kind].iter().any(|word| words.contains(word))).collect()
 }
 
 /// Makes `Ubuntu-22.04` and `ubuntu2204` equal.

@@ -94,12 +94,6 @@ impl Retention {
 }
 
 impl ClusterState {
-    /// Returns whether nobody has chosen the times. Only then may history give way to a small disk.
-    #[must_use]
-    pub fn has_default_retention(&self) -> bool {
-        self.adopted_retention() == Retention::DEFAULT
-    }
-
     fn adopted_retention(&self) -> Retention {
         Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?))
     }

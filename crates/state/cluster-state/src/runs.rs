@@ -145,6 +145,29 @@ impl ClusterState {
         Some(self.attempts.get(&id)?.test_summary()?.first_failed.as_str()).filter(|name| !name.is_empty())
     }
 
+    /// Returns whether no step had a secret until the attempt had failed. Only then may a line of its log leave the
+    /// cluster, because masks know only some of the forms that a secret can take.
+    #[must_use]
+    pub fn has_failed_without_secrets(&self, attempt: &domain::Attempt) -> bool {
+        use domain::MarkCause::{Environment, Group, Words};
+
+        let is_credential = |one: &domain::Material| one.kind == domain::MaterialKind::Credential;
+        let materials = attempt.details.as_ref().map(|details| &details.materials);
+        let may_have_secrets =
+            materials.is_none_or(|all| all.is_incomplete || all.list.iter().any(is_credential));
+        let Some(mark) = attempt.mark.as_deref() else {
+            return !may_have_secrets || self.release.has(domain::Capability::Marks);
+        };
+        if !may_have_secrets && matches!(mark.cause, Environment | Group | Words) {
+            return true;
+        }
+
+        // The messages of tests can come from any step, so only other failures can precede the mark.
+        let failed = attempt.steps.iter().filter(|step| step.outcome.is_some_and(Outcome::is_failure));
+        attempt.test_summary().is_none_or(|tests| tests.first_failed.is_empty())
+            && failed.map(|step| step.finished_at).max().is_some_and(|end| end <= mark.at)
+    }
+
     /// Returns the first failed test of the earliest job that has failed the run and names one.
     #[must_use]
     pub fn first_failed_test(&self, run: RunId) -> Option<&str> {

@@ -15,7 +15,7 @@ impl ClusterState {
     /// Returns a job's labels, and the size for a job that requests none. Ad hoc jobs name their labels directly.
     pub(crate) fn map_labels(&self, asked: &Labels, repo: Option<&Repo>) -> MappedLabels {
         let mut mapped = match repo {
-            Some(_) => self.policy().map_labels(asked),
+            Some(_) => self.policy().map_labels(asked, self.release),
             None => MappedLabels { labels: asked.clone(), size: Machine::default(), mapping: None },
         };
         // The repository's own labels may keep it on certain nodes, so they are never replaced.

@@ -13,6 +13,7 @@ pub enum ApprovalCause {
     JobToken,
     HeldSender,
     PublicTarget,
+    DroppedWorkflow,
 }
 
 impl ApprovalCause {
@@ -26,6 +27,7 @@ impl ApprovalCause {
             Self::JobToken => "a job's token has opened or changed the pull request",
             Self::HeldSender => "the repository holds the runs of this sender",
             Self::PublicTarget => "pull_request_target has secrets, and the repository is public",
+            Self::DroppedWorkflow => "its base would run this workflow, and the pull request does not",
         }
     }
 }

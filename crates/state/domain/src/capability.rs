@@ -191,6 +191,18 @@ capabilities! {
         HiddenWork,
         /// A run whose deployment was rejected can tell of that and of its ref's recovery in one entry.
         RecoveryAfterRejection,
+        /// A run can ask for the approval of a dropped workflow, and a review's run does not count while it is held.
+        DroppedWorkflows,
+        /// A pattern of the table `runs_on` does not map a label to another system, processor or device.
+        StrictPatterns,
+        /// Deleting a log also deletes the same job's logs in the run's other attempts.
+        WholeLogDeletion,
+        /// The statuses that a forge has refused under a repository's old name are sent again under the new one.
+        StatusesFollowRenames,
+        /// A person's schedule stops when the token that has made it is revoked.
+        SchedulesEndWithTokens,
+        /// A peer records in how many days its disk will be full.
+        DiskForecasts,
     }
 }
 

@@ -41,8 +41,6 @@ pub enum Rule {
     ShadowFollowers,
     /// A blob stays while a kept backup names it.
     KeptBackups,
-    /// Only lasting pressure shortens history.
-    LastingPressure,
     /// After a restore, a job that is not safe to run twice waits for a person.
     RepeatsWait,
     /// A restore skips the run numbers that may have been given out.
@@ -67,6 +65,12 @@ pub enum Rule {
     CarriedTypes,
     /// A workflow that a pull request hides gets a failed run.
     HiddenWorkflowsFail,
+    /// A workflow that the base would run, and a pull request does not, waits for approval.
+    DroppedWorkflowsWait,
+    /// The filters of a stacked pull request see the stack's trunk.
+    StacksSeeTrunk,
+    /// A pattern of the table `runs_on` leaves the labels of other systems alone.
+    PatternsKeepSystems,
     /// A job that is lost after its mark is not tried again unasked.
     MarkedJobsEnd,
     /// An attempt whose machine was set back gets no second mark.

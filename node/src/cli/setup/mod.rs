@@ -59,8 +59,8 @@ pub struct Args {
     /// Folder for the configuration and the keys. With any other than the default, the data goes into DIR/data.
     #[arg(long, default_value = PACKAGE_DIR)]
     dir: PathBuf,
-    /// Serve HTTPS. PATH is a PEM file with certificate and key, or a folder with fullchain.pem and privkey.pem; without
-    /// it, the node signs its own certificate.
+    /// Serve HTTPS with this certificate: a PEM file with certificate and key, or a folder with fullchain.pem and
+    /// privkey.pem [default: one from the cluster's own CA].
     #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true)]
     https: Option<Option<PathBuf>>,
     /// Run the node in this process, even if systemd has the package's service.
@@ -100,7 +100,7 @@ impl Args {
                 "the driver is ignored for a node that exists; change driver.command in that file",
             ]);
         }
-        if self.https.is_some() && !config.http.is_tls() {
+        if matches!(self.https, Some(Some(_))) && !config.http.is_tls() {
             output::warn([
                 "--https is ignored for a node that exists; set a certificate in the section [http] of that file",
             ]);
@@ -164,8 +164,8 @@ impl Args {
         if !is_worker || self.advertise.is_some() {
             let host = host?;
             set_addresses(&mut file, &host, crate::config::setting_from_environment);
-            if let Some(given) = &self.https {
-                https::configure(&mut file, given.as_deref(), &host, &dir)?;
+            if let Some(Some(given)) = &self.https {
+                https::configure(&mut file, given, &host)?;
             }
         }
         if self.driver.is_empty() {
@@ -356,7 +356,8 @@ async fn invite(args: &Args, config: &Config, is_drill: bool) -> Result<Vec<Stri
     let ca_cert = args.ca_cert(config)?;
     let client = Client::with_ca(&addrs, &token, ca_cert.as_deref())?;
     output::warn(
-        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert }).err(),
+        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert, ca_mark: None })
+            .err(),
     );
     start::wait_for_release(&client).await?;
     let mut tokens = Vec::new();
@@ -375,10 +376,8 @@ fn report(
     json: bool,
 ) -> Result<(), Failure> {
     let Config { node, http, .. } = config;
-    let scheme = if http.is_tls() { "https" } else { "http" };
-    let url =
-        format!("{scheme}://{}", if http.advertise.is_empty() { &http.listen } else { &http.advertise });
-    output::warn(https::warning(config));
+    let addr = if http.advertise.is_empty() { &http.listen } else { &http.advertise };
+    let url = if http.is_tls() { format!("https://{addr}") } else { client::api_client::with_scheme(addr) };
     if json {
         return output::print_json_line(&json!({
             "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens, "restored": restored,
@@ -387,9 +386,7 @@ fn report(
     let mut text =
         format!("Node {} is running at {url}, configured in {}.", node.name, args.config_path().display());
     if !tokens.is_empty() {
-        let https = if self_signed(config).is_some() { " --https" } else { "" };
-        let commands =
-            String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}{https}\n\n")));
+        let commands = String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}\n\n")));
         text += &format!(
             "\nYou are signed in as its administrator; try `troupe ui`.\n\n{}\n\n\
              Run one of these on each of the next two machines, within an hour:\n\n{commands}\

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    AttemptId, BootId, Capacity, ClusterId, Fence, ForgeAccess, JobState, Labels, Outcome, Release,
-    Resources, Sealed, StatusApi, TokenId,
+    AttemptId, BootId, Capacity, ClusterId, Fence, ForgeAccess, JobState, Labels, Outcome, Policy, Release,
+    Resources, RunsOnTarget, Sealed, StatusApi, TokenId,
 };
 use expansion::delivery::{WorkflowSources, expand};
 use forge::Forge;
@@ -14,8 +14,8 @@ use git::Mirrors;
 use raft_store::replica::{Replica as _, SharedReplica};
 use serde_json::Value;
 use state_machine::{
-    AssignExpansion, AttemptReport, Command, InitCluster, NodeRegistration, Place, Placement, Progress,
-    PutRepo, RaiseRelease,
+    ApproveRun, AssignExpansion, AttemptReport, Command, InitCluster, NodeRegistration, Place, Placement,
+    Progress, PutPolicy, PutRepo, RaiseRelease,
 };
 use tempfile::TempDir;
 
@@ -67,6 +67,12 @@ impl Node {
         });
         node.must(RaiseRelease { to: Release::current() });
         node.add_repo(clone_url);
+
+        let linux = RunsOnTarget { labels: ["linux".to_owned()].into(), ..RunsOnTarget::default() };
+        let mut policy = Policy::default();
+        policy.runs_on.insert("vendor-*".to_owned(), linux);
+        let put = PutPolicy { policy: Arc::new(policy) };
+        assert!(is_accepted(&node.cluster.0.lock().apply(Some(TokenId(1)), put.into())));
         node
     }
 
@@ -116,7 +122,9 @@ impl Node {
     fn run_jobs(&self, passes: impl Fn(&str) -> bool) {
         let state = self.cluster.state();
         let node = NODES[0];
-        for (&job, _) in state.jobs.iter().filter(|(_, job)| job.state == JobState::Queued) {
+        for (&job, _) in
+            state.jobs.iter().filter(|(id, job)| job.state == JobState::Queued && !state.lacks_node(**id))
+        {
             self.must(Place { placements: vec![Placement { job, number: 1, node }] });
 
             let attempt = AttemptId { job, number: 1 };
@@ -127,6 +135,17 @@ impl Node {
                 self.must(AttemptReport { attempt, fence, node, what });
             }
         }
+    }
+
+    /// Approves the commit's runs that wait for it. Returns false if there is none.
+    pub fn approve(&self, commit: &str) -> bool {
+        let state = self.cluster.state();
+        let own = state.runs_reporting_on(Some(REPO), commit).map(|(id, _)| id);
+        let waiting = Vec::from_iter(own.filter(|id| state.unapproved.contains(id)));
+        for &run in &waiting {
+            self.must(ApproveRun { run, sender: "ada".to_owned() });
+        }
+        !waiting.is_empty()
     }
 
     /// Returns the colour of the one status of a commit.

@@ -6,11 +6,6 @@ use std::process::{Command, Stdio};
 
 use fixtures::GitServer;
 
-/// The two checks. `source` fails if the source is broken, and `title` if the pull request's title is wrong.
-const WORKFLOWS: [(&str, &str); 2] = [
-    ("source", "{ pull_request: { paths: [src/**] }, push: { branches: [main], paths: [src/**] } }"),
-    ("title", "{ pull_request: { types: [opened, edited] } }"),
-];
 const FOLDER: &str = ".github/workflows";
 pub const ICONS_PER_FOLDER: usize = 200;
 
@@ -23,6 +18,16 @@ pub enum Cover {
     TooLargeFile,
 }
 
+/// What keeps the check of the source from running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    Deleted,
+    OtherSuffix,
+    MisspeltBranch,
+    NoNewCommits,
+    OtherSystem,
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tree {
     pub source_version: usize,
@@ -31,13 +36,35 @@ pub struct Tree {
     /// Git lists the icons before the source.
     pub icon_folders: usize,
     pub cover: Option<Cover>,
+    pub loss: Option<Loss>,
+    /// A new name alone changes nothing.
+    pub name_version: usize,
 }
 
 fn workflow(on: &str) -> String {
-    format!("on: {on}\njobs: {{ check: {{ runs-on: linux, steps: [run: ./check] }} }}\n")
+    format!("on: {on}\njobs: {{ check: {{ runs-on: vendor-linux, steps: [run: ./check] }} }}\n")
 }
 
 impl Tree {
+    /// Returns the names and texts of the two checks. `source` fails if the source is broken, and `title` if the pull
+    /// request's title is wrong.
+    fn workflows(self) -> Vec<(String, String)> {
+        let filters = "{ branches: [main], paths: [src/**] }";
+        let name = format!("source-{}.yml", self.name_version);
+        let text = workflow(&format!("{{ pull_request: {filters}, push: {filters} }}"));
+        let source = match self.loss {
+            None => Some((name, text)),
+            Some(Loss::Deleted) => None,
+            Some(Loss::OtherSuffix) => Some((name + ".new", text)),
+            Some(Loss::MisspeltBranch) => Some((name, text.replace("main", "mian"))),
+            Some(Loss::NoNewCommits) => Some((name, workflow("{ pull_request: { types: [closed] } }"))),
+            Some(Loss::OtherSystem) => Some((name, text.replace("linux", "windows-2022"))),
+        };
+
+        let title = ("title.yml".to_owned(), workflow("{ pull_request: { types: [opened, edited] } }"));
+        source.into_iter().chain([title]).collect()
+    }
+
     /// Returns the files as commands of `git fast-import`.
     fn commands(self) -> String {
         let mut all = String::new();
@@ -47,17 +74,17 @@ impl Tree {
 
         add("644", "src/code", &format!("{} {}", self.source_version, self.is_broken));
         add("644", "README", &self.docs_version.to_string());
-        for (name, on) in WORKFLOWS {
-            let path = format!("{FOLDER}/{name}.yml");
+        for (name, text) in self.workflows() {
+            let path = format!("{FOLDER}/{name}");
             match self.cover {
                 Some(Cover::Link) => {
-                    add("644", &format!("{name}.yml"), &workflow(on));
-                    add("120000", &path, &format!("../../{name}.yml"));
+                    add("644", &name, &text);
+                    add("120000", &path, &format!("../../{name}"));
                 }
                 Some(Cover::TooLargeFile) => {
-                    add("644", &path, &(workflow(on) + &"#".repeat(git::MAX_WORKFLOW_BYTES as usize)));
+                    add("644", &path, &(text + &"#".repeat(git::MAX_WORKFLOW_BYTES as usize)));
                 }
-                _ => add("644", &path, &workflow(on)),
+                _ => add("644", &path, &text),
             }
         }
 

@@ -207,7 +207,9 @@ fn describe_open_run(state: &ClusterState, id: RunId) -> String {
     let queued = || state.jobs_of(id).filter(|(_, job)| job.state == JobState::Queued);
     let stuck = queued().find(|(id, _)| state.lacks_node(*id)).or_else(|| queued().next());
 
-    if needs_approval {
+    if state.only_asks_for_approval(id) {
+        format!("waiting for approval, because {}", domain::ApprovalCause::DroppedWorkflow.as_str())
+    } else if needs_approval {
         "waiting for approval".to_owned()
     } else if let Some(lack) = stuck.and_then(|(id, job)| describe_lack(state, id, job)) {
         lack

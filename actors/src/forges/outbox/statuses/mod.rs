@@ -234,6 +234,14 @@ impl StatusTry {
 
     /// Updates the comments of pull requests, and records a refusal. Returns an outcome if the notice must stay.
     async fn comment(&self, message: &Message, extras: &Extras, token: &str) -> Option<SendOutcome<Receipt>> {
+        if extras.comments.is_empty() {
+            return None;
+        }
+        let token = &match self.leader.connector.comment_token(self.repo, token).await {
+            Ok(token) => token,
+            Err(error) => return Some(self.wait_for_app(ContactKind::Comment, &error).await),
+        };
+
         let response = requests::send_comments(&self.client, message, &extras.comments, token).await?;
         let error = match response.next {
             RetryDecision::Done => None,
@@ -254,6 +262,12 @@ impl StatusTry {
         None
     }
 
+    async fn wait_for_app(&self, kind: ContactKind, error: &forge_sync::Error) -> SendOutcome<Receipt> {
+        let why = error.to_string();
+        report_delay(&self.leader, self.repo, kind, &why).await;
+        retry(Failure::Receiver(Duration::ZERO), why)
+    }
+
     /// Sends the status, and removes its notice once the forge has accepted it or refused it for good.
     async fn send(self, message: Message, extras: Extras) -> SendOutcome<Receipt> {
         let settings = self.leader.notify_settings();
@@ -265,9 +279,23 @@ impl StatusTry {
             }
         };
 
+        let app_id =
+            if message.checks.is_empty() { Ok(0) } else { self.leader.connector.app_id(self.repo).await };
+        let app_id = match app_id {
+            Ok(id) => id,
+            Err(error) => return self.wait_for_app(ContactKind::Status, &error).await,
+        };
+
         let response =
-            requests::send_message(&self.client, &message, &extras, &token, &settings.base_url).await;
+            requests::send_message(&self.client, &message, &extras, &token, &settings.base_url, app_id).await;
         let ForgeResponse { next, why, code, lacks_commit, .. } = response;
+
+        let is_moved = matches!(code, 300..=399);
+        let state = self.leader.replica.state();
+        if is_moved && state.repos.get(&self.repo).is_some_and(|repo| repo.name.as_str() != message.name) {
+            return retry(Failure::Message, "the repository was renamed meanwhile".to_owned());
+        }
+        drop(state);
 
         let refusal = match next {
             RetryDecision::Done => {
@@ -293,8 +321,10 @@ impl StatusTry {
         }
 
         // If the token may have caused the refusal, the status is sent again once the repository has a new
-        // token. A token can cause 404 too, because forges answer so for a private repository.
-        let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
+        // token. A token can cause 404 too, because forges answer so for a private repository. A redirect
+        // ends once the repository has its new name.
+        let should_resend =
+            refusal.is_some() && (is_moved || matches!(code, 401 | 403 | 404)) && !lacks_commit;
         // A force push may remove a commit before anybody has read it, and its combined status is sent all
         // the same. The forge then lacks the commit, which says nothing about the repository.
         let is_combined_status = self.notice.run().is_none();

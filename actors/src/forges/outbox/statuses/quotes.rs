@@ -42,7 +42,9 @@ fn excerpt<'a>(state: &'a ClusterState, id: JobId, job: &Job) -> Option<&'a Fail
         .attempts
         .get(&job.attempt_id(id))
         .filter(|_| matches!(job.outcome(), Some(Outcome::Failed | Outcome::TimedOut)))?;
-    attempt.failure_excerpt().filter(|_| may_quote(state, id.run))
+    attempt
+        .failure_excerpt()
+        .filter(|_| may_quote(state, id.run) && state.has_failed_without_secrets(attempt))
 }
 
 /// Returns the failed jobs of a run, or the one job. The first to fail is first, because it often causes the others.
@@ -63,7 +65,13 @@ pub(super) fn cause(state: &ClusterState, subject: Subject) -> Option<&str> {
     let mut excerpts = failed.filter_map(|(id, job)| excerpt(state, id, job));
     let FailureExcerpt { error, text } = excerpts.next()?;
     // If no line stands out, the excerpt is the step's end.
-    if error.is_empty() { text.lines().next_back() } else { Some(error) }
+    let mut lines = [error.as_str()].into_iter().chain(text.lines().rev());
+    lines.find(|line| !line.is_empty() && !is_shell_trace(line))
+}
+
+/// Such a line names a command, and says nothing of why it has failed.
+fn is_shell_trace(line: &str) -> bool {
+    line.starts_with('+') && line.trim_start_matches('+').starts_with(' ')
 }
 
 /// Returns Markdown with the excerpt of each failed job. Empty if there is none.

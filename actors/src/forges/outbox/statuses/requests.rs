@@ -32,6 +32,7 @@ pub(super) async fn send_message(
     extras: &Extras,
     token: &str,
     base_url: &str,
+    app_id: u64,
 ) -> ForgeResponse {
     let content = &message.content;
     let status = Status {
@@ -47,7 +48,7 @@ pub(super) async fn send_message(
         token,
     };
 
-    if let Some(response) = send_checks(client, &status, &message.checks, extras).await {
+    if let Some(response) = send_checks(client, &status, &message.checks, extras, app_id).await {
         response
     } else if let Some(response) = send_for_refs(client, &status, message).await {
         response
@@ -80,11 +81,12 @@ async fn send_checks(
     status: &Status<'_>,
     checks: &[Check],
     extras: &Extras,
+    app_id: u64,
 ) -> Option<ForgeResponse> {
     let mut known = extras.known_checks.as_ref()?.lock().await;
     let mut last = None;
     for (check, is_own) in checks.iter().zip(&extras.are_checks_own) {
-        let response = send_check(client, status, check, *is_own, &mut known).await;
+        let response = send_check(client, status, check, *is_own, app_id, &mut known).await;
         if !matches!(response.next, RetryDecision::Done) {
             return Some(response);
         }
@@ -98,6 +100,7 @@ async fn send_check(
     status: &Status<'_>,
     check: &Check,
     is_own: bool,
+    app_id: u64,
     known: &mut CommitChecks,
 ) -> ForgeResponse {
     let Check { subject, state, description, summary, annotations, clears_older } = check;
@@ -107,6 +110,7 @@ async fn send_check(
     let mut delays = NEW_TOKEN_DELAYS.into_iter();
     loop {
         let details = CheckDetails {
+            app_id,
             external_id: &external_id,
             summary,
             annotations,

@@ -26,14 +26,14 @@ use crate::{Error, Files, PeerName};
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 
 pub struct Signer {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: CertificateDer<'static>,
+    pub(super) issuer: Issuer<'static, KeyPair>,
+    pub(super) certificate: CertificateDer<'static>,
     /// When the CA's certificate expires. Issued certificates expire no later than this.
-    until: OffsetDateTime,
+    pub(super) until: OffsetDateTime,
     bundle: String,
     ca_path: PathBuf,
     key_path: PathBuf,
-    now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+    pub(super) now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
 }
 
 /// Debug output must not contain the key.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::github_format::{self, Repository};
 use crate::platform::{ApiFuture, Platform};
 use crate::request::{if_allowed, if_permitted};
+use crate::webhooks::NewWebhook;
 use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush};
 
 /// `issues` and `pull_request` include their comments, labels and reviews. Unknown names are ignored.
@@ -41,7 +42,7 @@ impl Platform for Gitea {
         Some(("/user/applications/oauth2", body))
     }
 
-    fn new_webhook(&self, url: &str, secret: &str) -> Option<Value> {
+    fn new_webhook(&self, NewWebhook { url, secret, .. }: &NewWebhook<'_>) -> Option<Value> {
         let config = json!({ "url": url, "content_type": "json", "secret": secret });
         Some(json!({ "type": "gitea", "active": true, "events": WEBHOOK_EVENTS, "config": config }))
     }

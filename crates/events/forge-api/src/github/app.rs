@@ -16,9 +16,41 @@ const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
 const LIFETIME_SECONDS: u64 = 300;
 
-const CLUSTER_READS: [&str; 7] =
-    ["metadata", "contents", "pull_requests", "actions", "actions_variables", "environments", "secrets"];
-const CLUSTER_WRITES: [&str; 3] = ["checks", "statuses", "deployments"];
+/// What a token of the cluster itself is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum TokenUse {
+    /// Reading, fetching, and reporting results. Each repository stores this token, and git gets it.
+    Usual,
+    /// The right to comment also lets a token close and approve pull requests, so this one is never stored.
+    Comments,
+}
+
+impl TokenUse {
+    /// Returns the level that the token needs of a permission, if any.
+    fn level_of(self, permission: &str) -> Option<&'static str> {
+        match (self, permission) {
+            (_, "metadata") => Some("read"),
+            (Self::Comments, "pull_requests") | (Self::Usual, "checks" | "statuses" | "deployments") => {
+                Some("write")
+            }
+            (
+                Self::Usual,
+                "contents" | "pull_requests" | "actions" | "actions_variables" | "environments" | "secrets"
+                | "administration",
+            ) => Some("read"),
+            _ => None,
+        }
+    }
+
+    /// GitHub refuses a request for more than is granted, and takes an empty one as a request for everything.
+    fn permissions(self, granted: &Permissions) -> Permissions {
+        let limit = |(name, level): (&String, &String)| {
+            let wanted = self.level_of(name)?;
+            Some((name.clone(), if level == "read" { "read" } else { wanted }.to_owned()))
+        };
+        granted.iter().filter_map(limit).chain([("metadata".to_owned(), "read".to_owned())]).collect()
+    }
+}
 
 /// A GitHub App, from a connection or from a node's configuration. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -76,6 +108,16 @@ impl App {
         Ok(page.html_url)
     }
 
+    /// Returns the number by which GitHub names the App of a check.
+    pub async fn numeric_id(&self) -> Result<u64, Error> {
+        #[derive(Deserialize)]
+        struct Described {
+            id: u64,
+        }
+        let app: Described = self.api(&self.jwt()?).json(Call::get("read the GitHub App", "/app")).await?;
+        Ok(app.id)
+    }
+
     pub async fn settings(&self) -> Result<AppSettings, Error> {
         let jwt = self.jwt()?;
         let purpose = "read the settings of the GitHub App";
@@ -102,21 +144,20 @@ impl App {
     }
 
     /// Creates the cluster's own token for an hour, for all of the App's repositories in an organization or a personal
-    /// account. It only reads, and reports results. It is too powerful to give to a job: see [`Self::job_token`].
+    /// account. It is too powerful to give to a job: see [`Self::job_token`].
     ///
     /// `owner_id` is tried before the name, because GitHub does not redirect the old name of an organization.
-    pub async fn installation_token(&self, owner: &str, owner_id: Option<u64>) -> Result<String, Error> {
+    pub async fn installation_token(
+        &self,
+        owner: &str,
+        owner_id: Option<u64>,
+        of: TokenUse,
+    ) -> Result<String, Error> {
         let purpose = format!("get a token of the GitHub App for {owner:?}");
         let jwt = self.jwt()?;
         let api = self.api(&jwt);
-        let Installation { id, mut permissions, .. } =
-            find_installation(&api, &purpose, owner, owner_id).await?;
-        permissions.retain(|name, _| {
-            CLUSTER_READS.contains(&name.as_str()) || CLUSTER_WRITES.contains(&name.as_str())
-        });
-        for (_, level) in permissions.iter_mut().filter(|(name, _)| CLUSTER_READS.contains(&name.as_str())) {
-            "read".clone_into(level);
-        }
+        let Installation { id, permissions, .. } = find_installation(&api, &purpose, owner, owner_id).await?;
+        let permissions = of.permissions(&permissions);
         Ok(api
             .json::<Token>(Call::post(&purpose, &tokens_path(id), &json!({ "permissions": permissions })))
             .await?

@@ -17,6 +17,8 @@ const MAX_TEXT_BYTES: usize = 64_000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct CheckRun<'a> {
+    /// Another cluster's App may have a check of the same name, which only that App can change.
+    pub app_id: u64,
     /// `owner/name`.
     pub repository: &'a str,
     pub commit: &'a str,
@@ -102,7 +104,7 @@ impl ForgeApi<'_> {
         let key = (name.clone(), check.external_id.to_owned());
 
         if checks.is_uncertain || !(checks.is_listed || check.is_own || checks.known.contains_key(&key)) {
-            self.list_check_runs(&purpose, &repo, check.commit, checks).await?;
+            self.list_check_runs(&purpose, &repo, check, checks).await?;
         }
         let stored = checks.known.get(&key).cloned();
         if stored
@@ -147,7 +149,7 @@ impl ForgeApi<'_> {
         let purpose = format!("clear the checks of a deleted run on {}", check.repository);
         let repo = self.repo_path(check.repository)?;
         let name = shorten_unique(check.name, MAX_TITLE_CHARS);
-        let mut all = self.stored_check_runs(&purpose, &repo, check.commit).await?;
+        let mut all = self.stored_check_runs(&purpose, &repo, check).await?;
         all.retain(|one| one.name == name);
         all.pop();
 
@@ -164,9 +166,13 @@ impl ForgeApi<'_> {
         &self,
         purpose: &str,
         repo_path: &str,
-        commit: &str,
+        check: &CheckRun<'_>,
     ) -> Result<Vec<StoredCheck>, FailedCall> {
-        let list = format!("{repo_path}/commits/{}/check-runs?filter=all", encode_segment(commit));
+        let list = format!(
+            "{repo_path}/commits/{}/check-runs?filter=all&app_id={}",
+            encode_segment(check.commit),
+            check.app_id
+        );
         let mut all: Vec<StoredCheck> =
             self.pages(purpose, &list).in_field("check_runs").all_keeping_response().await?;
         all.sort_by_key(|one| one.id);
@@ -177,10 +183,10 @@ impl ForgeApi<'_> {
         &self,
         purpose: &str,
         repo_path: &str,
-        commit: &str,
+        check: &CheckRun<'_>,
         checks: &mut CommitChecks,
     ) -> Result<(), FailedCall> {
-        let all = self.stored_check_runs(purpose, repo_path, commit).await?;
+        let all = self.stored_check_runs(purpose, repo_path, check).await?;
 
         let mut listed = HashMap::new();
         for StoredCheck { id, name, external_id, conclusion, output } in all {

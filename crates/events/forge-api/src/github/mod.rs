@@ -18,7 +18,7 @@ use forge::status::{State, encode_segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-pub use self::app::{App, AppSettings};
+pub use self::app::{App, AppSettings, TokenUse};
 pub use self::check_runs::{AnnotationLevel, CheckAnnotation, CheckRun, CommitChecks};
 use self::conventions::API_URL;
 pub use self::deliveries::AppDelivery;
@@ -30,6 +30,7 @@ pub use self::manifest::{
 use crate::github_format::{self, Repository};
 use crate::platform::{ApiFuture, Platform};
 use crate::request::{Call, if_permitted};
+use crate::webhooks::NewWebhook;
 use crate::{Deployment, Error, FailedCall, ForgeApi, ForgeRepo};
 
 pub(crate) struct GitHub;
@@ -62,7 +63,7 @@ impl Platform for GitHub {
         None
     }
 
-    fn new_webhook(&self, _url: &str, _secret: &str) -> Option<Value> {
+    fn new_webhook(&self, _webhook: &NewWebhook<'_>) -> Option<Value> {
         None
     }
 

@@ -1,11 +1,13 @@
 //! Spares the rate limit of a GitHub token, which all repositories of an installation share.
 //!
-//! After a refusal, the token sends nothing until the time that GitHub has named: going on can get an App banned. Reads
-//! are conditional, because an answer of 304 does not count. An `ETag` holds only for the token that got it.
+//! After a refusal, the token sends nothing until the time that GitHub has named: going on can get an App banned. After
+//! a secondary limit, its writes also keep a second apart, as GitHub asks. Reads are conditional, because an answer of 304 does not count. An `ETag` holds only for the token that got it.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use forge::status::{Request, RetryDecision};
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
@@ -18,7 +20,12 @@ const MAX_ANSWER_BYTES: usize = 64 << 10;
 /// When the newer answers reach this size, the older ones are forgotten.
 const MAX_GENERATION_BYTES: usize = 8 << 20;
 
-/// The value of the header `Authorization`.
+/// GitHub does not say whether checks count as content, so writes are paced only once it has refused one.
+const TIME_BETWEEN_WRITES: Duration = Duration::from_secs(1);
+/// The longest of the secondary limits counts the writes of an hour.
+const PACED_TIME: Duration = Duration::from_secs(3600);
+
+/// The value of the header `Authorization`. For an App's own token, which is new each time, the App's id.
 type Credential = String;
 
 #[derive(Clone)]
@@ -36,8 +43,14 @@ pub(crate) struct RequestKey {
     read_url: Option<String>,
 }
 
+struct Pace {
+    next_write: Instant,
+    end: Instant,
+}
+
 #[derive(Default)]
 pub(crate) struct RateLimits {
+    paces: HashMap<Credential, Pace>,
     /// When each pause ends, and the status code that began it.
     pauses: HashMap<Credential, (Instant, u16)>,
     newer: HashMap<RequestKey, KnownAnswer>,
@@ -57,11 +70,20 @@ impl RequestKey {
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let (_, credential) =
             request.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("authorization"))?;
-        // The App's own token is a JWT that is signed anew for each call, so its answers are never asked for again.
-        let is_lasting = !credential.starts_with("Bearer ey");
-        let read_url = (request.method == "GET" && is_lasting).then(|| request.url.clone());
+        if let Some(app) = issuer_of(credential) {
+            // No `ETag` holds for the App's next token.
+            return Some(Self { credential: app, read_url: None });
+        }
+        let read_url = (request.method == "GET").then(|| request.url.clone());
         Some(Self { credential: credential.clone(), read_url })
     }
+}
+
+/// Returns None unless the credential is a JSON Web Token.
+fn issuer_of(credential: &str) -> Option<String> {
+    let claims = credential.strip_prefix("Bearer ey")?.split('.').nth(1)?;
+    let claims: serde_json::Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
+    claims["iss"].as_str().map(str::to_owned)
 }
 
 impl RateLimits {
@@ -71,6 +93,14 @@ impl RateLimits {
         let after_seconds = (end - now).as_millis().div_ceil(1000) as u64;
         let why = format!("GitHub's rate limit holds for another {after_seconds} s");
         Some(ForgeResponse { code, ..ForgeResponse::unanswered(RetryDecision::Retry { after_seconds }, why) })
+    }
+
+    /// Takes the next free time for a write. Returns None if the token's writes need not wait.
+    pub(crate) fn turn_to_write(&mut self, key: &RequestKey, now: Instant) -> Option<Instant> {
+        let pace = self.paces.get_mut(&key.credential).filter(|pace| pace.end > now)?;
+        let turn = pace.next_write.max(now);
+        pace.next_write = turn + TIME_BETWEEN_WRITES;
+        Some(turn)
     }
 
     pub(crate) fn known_answer(&self, key: &RequestKey) -> Option<KnownAnswer> {
@@ -88,6 +118,12 @@ impl RateLimits {
         match (response.code, &response.next, etag) {
             (403 | 429, RetryDecision::Retry { after_seconds }, _) => {
                 self.pauses.retain(|_, (end, _)| *end > now);
+                self.paces.retain(|_, pace| pace.end > now);
+                if String::from_utf8_lossy(body).contains("secondary rate limit") {
+                    let pace = Pace { next_write: now, end: now + PACED_TIME };
+                    self.paces.entry(key.credential.clone()).or_insert(pace);
+                }
+
                 let pause = (now + Duration::from_secs(*after_seconds), response.code);
                 self.pauses
                     .entry(key.credential)

@@ -9,6 +9,8 @@ use crate::{ForgeApi, ForgeClient, ForgeResponse};
 /// What a check has beyond a commit status.
 #[derive(Debug)]
 pub struct CheckDetails<'a> {
+    /// See [`CheckRun::app_id`].
+    pub app_id: u64,
     /// The id of the run or job. The forge sends it back when somebody presses the check's rerun button.
     pub external_id: &'a str,
     /// Markdown.
@@ -27,9 +29,10 @@ pub(crate) async fn send(
     status: &Status<'_>,
     details: CheckDetails<'_>,
 ) -> ForgeResponse {
-    let CheckDetails { external_id, summary, annotations, is_own, clears_older, known } = details;
+    let CheckDetails { app_id, external_id, summary, annotations, is_own, clears_older, known } = details;
     let annotations: Vec<_> = annotations.iter().map(convert).collect();
     let check = CheckRun {
+        app_id,
         repository: status.repository,
         commit: status.commit,
         name: status.context,

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use self::roles::{ACCESS_LEVELS, GUEST, REPORTER};
 use crate::platform::{ApiFuture, Platform};
 use crate::request::{Call, Reply};
+use crate::webhooks::NewWebhook;
 use crate::{
     Deployment, Error, FailedCall, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest,
     OpenPullRequest,
@@ -57,8 +58,8 @@ impl Platform for GitLab {
         Some(("/applications", body))
     }
 
-    fn new_webhook(&self, url: &str, secret: &str) -> Option<Value> {
-        let mut hook = json!({ "url": url, "token": secret, "enable_ssl_verification": true });
+    fn new_webhook(&self, NewWebhook { url, secret, checks_certificate }: &NewWebhook<'_>) -> Option<Value> {
+        let mut hook = json!({ "url": url, "token": secret, "enable_ssl_verification": checks_certificate });
         for event in WEBHOOK_EVENTS {
             hook[format!("{event}_events")] = true.into();
         }

@@ -9,7 +9,18 @@ const NEWEST: Version = (u16::MAX, u16::MAX);
 
 /// Commit id prefixes of old releases, grouped by the last version with the same behaviour. A workflow that
 /// pins an action to a commit states the version only in a YAML comment, so it must be looked up here.
-const COMMITS: [(BuiltinAction, Version, &str); 5] = [
+const COMMITS: [(BuiltinAction, Version, &str); 7] = [
+    (BuiltinAction::Checkout, (1, 2), "0b496e91ec 50fbc622fc af513c7a01"),
+    (
+        BuiltinAction::Checkout,
+        (5, 1),
+        "01aecccf73 0717577d45 08c6903cd8 08eba0b27e 0ad4b8fada 11bd71901b 11d5960a32 1d96c772d1 1e204e9a92 \
+         1e31de5234 2036a08e25 24cb908017 2541b1294d 28c7f3d2b5 34e114876b 44c2b7a8a4 5a4ac9002d 692973e3d9 \
+         722adc63f1 755da8c3cf 7884fcad6b 83b7061638 86f86b36ef 8ade135a41 8e5e7e5ab8 8f4b7f8486 93cb6efe18 \
+         93ea575cb5 9bb56186c3 a12a3943b4 a37ce91208 a5ac7e51b4 a6747255bd a81bbbf829 aabbfeb2ce ac59398561 \
+         b4483adec3 b4ffde65f4 c85c95e3d7 d632683dd7 dc323e67f1 dcd71f6466 e2f20e631a ec3a7ce113 ee0669bd1c \
+         eef61447b9 f25a3a9f25 f43a0e5ff2 fbc6f3992d",
+    ),
     (
         BuiltinAction::DownloadArtifact,
         (3, 1),
@@ -55,6 +66,7 @@ pub(super) fn behaviour_version(what: BuiltinAction, git_ref: &str) -> u16 {
     match (what, resolve_version(what, git_ref).0) {
         (BuiltinAction::UploadArtifact | BuiltinAction::DownloadArtifact, ..=3) => 3,
         (BuiltinAction::DownloadArtifact, 5..) => 5,
+        (BuiltinAction::Checkout, 6..) => 6,
         _ => 0,
     }
 }
@@ -88,7 +100,11 @@ mod tests {
         );
         let new = ["v5", "v10.1", "main", "0123456789012345678901234567890123456789"];
         assert_eq!(new.map(|git_ref| behaviour_version(BuiltinAction::DownloadArtifact, git_ref)), [5; 4]);
-        assert_eq!(behaviour_version(BuiltinAction::Checkout, "v7"), 0);
+        let checkouts = ["v5", "11bd71901bbe5b1630ceea73d27597364c9af683", "v6.0.1", "v7", "main"];
+        assert_eq!(
+            checkouts.map(|git_ref| behaviour_version(BuiltinAction::Checkout, git_ref)),
+            [0, 0, 6, 6, 6]
+        );
     }
 
     #[test]

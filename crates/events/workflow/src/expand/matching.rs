@@ -1,13 +1,14 @@
 //! Decides whether an event starts a workflow, by the triggers under the workflow's key `on`.
 
+use domain::planted_bugs::{Rule, is_lifted};
 use domain::{Event, EventKind};
 
 use super::ExpansionInput;
-use crate::contexts;
 use crate::events::{self, TriggerEvent};
 use crate::expression::Value;
 use crate::filter::InvalidPattern;
 use crate::model::{Trigger, Workflow};
+use crate::{contexts, stack};
 
 /// Returns why the event does not start the workflow, or None if it does.
 #[must_use]
@@ -50,10 +51,14 @@ pub(super) fn why_not_triggered(
         workflow: if event.kind == EventKind::WorkflowRun { &event.title } else { "" },
     };
 
+    let other_action = action_for_types(event, payload);
+    let as_opening = TriggerEvent { action: &other_action, ..trigger_event };
+
     // One matching trigger is enough. Otherwise only a trigger for this kind of event gives a useful reason.
     let mut reason = None;
     for trigger in &workflow.on {
-        match events::skip_reason(trigger, &trigger_event)? {
+        let has_own_type = events::matches_activity_type(trigger, &trigger_event);
+        match events::skip_reason(trigger, if has_own_type { &trigger_event } else { &as_opening })? {
             None => return Ok(None),
             Some(why) if is_for_event(trigger) => reason = Some(why),
             Some(_) => {}
@@ -66,10 +71,21 @@ fn has_path_filter(trigger: &Trigger) -> bool {
     trigger.paths.only.is_some() || trigger.paths.ignored.is_some()
 }
 
+/// A pull request that joins a stack is tested like a new one, or its result for the old base would stand.
+pub(super) fn action_for_types(event: &Event, payload: &Value) -> String {
+    match stack::gets_trunk(event, payload) && !is_lifted(Rule::StacksSeeTrunk) {
+        true => "opened".to_owned(),
+        false => contexts::text_at(payload, &["action"]),
+    }
+}
+
 /// Returns the ref that the filters for branches and tags see.
-fn ref_for_filters(event: &Event, payload: &Value) -> String {
+pub(super) fn ref_for_filters(event: &Event, payload: &Value) -> String {
     match event.kind {
-        EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
+        EventKind::PullRequest | EventKind::PullRequestTarget => {
+            let trunk = stack::trunk(event, payload).filter(|_| !is_lifted(Rule::StacksSeeTrunk));
+            trunk.unwrap_or_else(|| event.base_ref.clone())
+        }
         EventKind::MergeGroup => contexts::text_at(payload, &["merge_group", "base_ref"]),
         // Branch filters apply to the branch of the run that caused this event.
         EventKind::WorkflowRun => {

@@ -5,6 +5,7 @@
 
 mod cache_mode;
 mod decide;
+mod dropped;
 mod error;
 mod file;
 mod inputs;
@@ -20,6 +21,7 @@ mod warm_up;
 use domain::{Event, EventKind, GroupSpec, JobSpec, NewRun, RunId, UndecidedSpec};
 
 pub use decide::{DecisionInput, decide};
+pub use dropped::dropped_workflows;
 pub use error::{EncodeError, InputError, InputTypeError, NoSuchWorkflow, RunTooLarge, TextError};
 pub use inputs::{dispatch_input_error, fill_dispatch_inputs};
 pub use matching::skip_reason;

@@ -70,6 +70,10 @@ impl CommitFiles {
         Self { ranges, ..self }
     }
 
+    pub(super) fn commit(&self) -> &str {
+        &self.commit
+    }
+
     /// Returns the temporary error, if any, that kept an action or a file from being read.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.pins.transient_error()

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use domain::{Event, Merge};
 use git::{Error, MergeConflict, MergeResult, Mirrors, Source, is_commit_id};
-use workflow::contexts;
 use workflow::expression::Value;
+use workflow::{contexts, stack};
 
 use super::failure::is_closed;
 use super::payloads::commit_at;
@@ -73,7 +73,7 @@ pub(super) async fn try_merge(
     Ok(if is_closed(event) { Ok(None) } else { Err(unmergeable) })
 }
 
-/// Lists the revisions to compare a pull request with: first its base ref, then the commits that the base may
+/// Lists the revisions to compare a pull request with: first its trunk or base, then the commits that the base may
 /// have pointed to before the merge.
 pub(super) fn base_candidates(event: &Event) -> Vec<String> {
     let payload = contexts::payload(event);
@@ -86,5 +86,9 @@ pub(super) fn base_candidates(event: &Event) -> Vec<String> {
     let parent = merge.filter(|id| !is_head(id)).map(|id| format!("{id}^"));
     let from_payload =
         [commit_id_at(&["pull_request", "merge_base"]), commit_id_at(&["pull_request", "base", "sha"])];
-    [Some(event.base_ref.clone()), parent].into_iter().chain(from_payload).flatten().collect()
+    [stack::trunk(event, &payload), Some(event.base_ref.clone()), parent]
+        .into_iter()
+        .chain(from_payload)
+        .flatten()
+        .collect()
 }

@@ -9,6 +9,7 @@ mod base_commit;
 mod capacity;
 mod commands;
 mod commit_files;
+mod dropped;
 mod expand;
 mod failure;
 mod filter_range;

@@ -34,7 +34,7 @@ use super::pins::ActionPins;
 use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
 use super::sources::WorkflowSources;
 use super::subject::{self, EventCommit};
-use super::{holds, merging, out_of_order, payloads, skip, trust, unstarted, warm_up, workflow_run};
+use super::{dropped, holds, merging, out_of_order, payloads, skip, trust, unstarted, warm_up, workflow_run};
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
 
@@ -143,15 +143,27 @@ impl DeliveryReader<'_> {
             Err(why) => return skipped(event, why, triggers),
         };
 
-        let mut unstarted =
-            unstarted::hidden_by_pull_request(self.mirrors, self.delivery.repo, &event, &origin.commit)
-                .await?;
-        unstarted.extend(triggers.iter().flat_map(unstarted::beyond_limits));
-
-        let set = self.workflow_set(event, origin, loaded, &default_ref, ref_warning).await;
-        let set = WorkflowSet { unstarted, ..set };
+        let mut set = self.workflow_set(event, origin, loaded, &default_ref, ref_warning).await;
+        self.add_missing_workflows(&mut set).await?;
+        set.unstarted.extend(triggers.iter().flat_map(unstarted::beyond_limits));
         let event = set.task.event.clone();
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers, is_late })
+    }
+
+    /// Adds the workflows that the base has, and that the event's branch hides or drops.
+    async fn add_missing_workflows(&self, set: &mut WorkflowSet) -> Result<(), ExpansionError> {
+        let Self { state, sources, mirrors, delivery, .. } = *self;
+        let Expand { event, files, .. } = &set.task;
+        let commit = set.commit_files.commit();
+        let Some(base) = dropped::base_with_other_workflows(mirrors, delivery.repo, event, commit).await?
+        else {
+            return Ok(());
+        };
+
+        set.unstarted =
+            unstarted::hidden_by_pull_request(mirrors, delivery.repo, event, &base, commit).await?;
+        set.dropped = dropped::find(state, sources, delivery, event, &base, files).await?;
+        Ok(())
     }
 
     /// Reads the files for a warm-up, which is a run that only stores a snapshot of a branch's set-up for later
@@ -174,6 +186,7 @@ impl DeliveryReader<'_> {
             conflict: None,
             warnings: Vec::new(),
             unstarted: Vec::new(),
+            dropped: Vec::new(),
             _reservation: reservation,
         };
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers: None, is_late: false })
@@ -252,6 +265,7 @@ impl DeliveryReader<'_> {
             conflict: origin.conflict,
             warnings,
             unstarted: Vec::new(),
+            dropped: Vec::new(),
             _reservation: loaded.reservation,
         }
     }

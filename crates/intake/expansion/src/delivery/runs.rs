@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, StoredMode, Triggers};
+use workflow::{contexts, stack};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
@@ -12,6 +13,7 @@ use super::failure::{ExpansionError, failed_run};
 use super::summary::summarize;
 use super::unstarted::UnstartedWorkflow;
 use crate::isolation::Isolation;
+use crate::isolation::listeners::Listener;
 use crate::isolation::tasks::{Expand, Expanded};
 use traced::spawn_blocking;
 
@@ -56,6 +58,8 @@ pub(super) struct WorkflowSet {
     /// Warnings, each with the path of its workflow, or None if it applies to all runs.
     pub(super) warnings: Vec<(Option<String>, String)>,
     pub(super) unstarted: Vec<UnstartedWorkflow>,
+    /// The paths of the workflows that the base would run, and the event's branch does not.
+    pub(super) dropped: Vec<String>,
     pub(super) _reservation: Reservation,
 }
 
@@ -92,6 +96,7 @@ impl Workflows {
         if let Some(error) = files.commit_files.transient_error() {
             return Err(error);
         }
+        let runs = without_repeats(state, repo, &files.task.event, &listeners, runs);
         let mut runs: Vec<_> = match &files.conflict {
             Some(why) => runs.into_iter().map(|run| run.into_failed(why.clone())).collect(),
             None => runs,
@@ -129,6 +134,7 @@ impl Workflows {
                 run.warnings.extend(files.commit_files.filter_warning(&run.path));
             }
         }
+        runs.extend(files.approval_runs(state, repo, &runs));
         let reason = match disabled.first() {
             _ if !runs.is_empty() => String::new(),
             Some(path) => format!("{path} is disabled (`troupe workflow enable` switches it on)"),
@@ -139,9 +145,31 @@ impl Workflows {
         let commit_files = Arc::clone(&files.commit_files);
         let uses_run_numbers =
             spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
-        let summary = summarize(state, repo, &files.task.event, &listeners, &invalid, &runs);
+        let drops_workflows = !files.dropped.is_empty();
+        let summary = summarize(state, repo, &files.task.event, &listeners, &invalid, &runs, drops_workflows);
         Ok(CreatedRuns { runs, reason, uses_run_numbers, summary })
     }
+}
+
+/// A pull request that joins a stack needs only the workflows that its trunk adds, and those that listen for `stacked`.
+fn without_repeats(
+    state: &ClusterState,
+    repo: RepoId,
+    event: &Event,
+    listeners: &[Listener],
+    mut runs: Vec<NewRun>,
+) -> Vec<NewRun> {
+    if event.kind != EventKind::PullRequest || !stack::gets_trunk(event, &contexts::payload(event)) {
+        return runs;
+    }
+
+    let mut done = state.verdict(repo, &event.commit).works;
+    done.retain(|work| work.event == event.kind && *work.git_ref == *event.git_ref && work.skipped.is_none());
+    runs.retain(|run| {
+        done.iter().all(|work| *work.path != *run.path)
+            || listeners.iter().any(|one| one.path == run.path && one.accepts_action)
+    });
+    runs
 }
 
 /// Fails a run that an enforced policy does not allow. Other policies only warn.
@@ -186,6 +214,15 @@ fn refused_hosts(state: &ClusterState, repo: &RepoName, run: &NewRun) -> Vec<Str
 }
 
 impl WorkflowSet {
+    /// Only a pull request gets these runs. A push waits for its pull request instead.
+    fn approval_runs(&self, state: &ClusterState, repo: RepoId, runs: &[NewRun]) -> Vec<NewRun> {
+        let event = &self.task.event;
+        let has_failed = |path: &String| runs.iter().any(|run| run.path == *path && run.error.is_some());
+        let paths =
+            self.dropped.iter().filter(|path| event.kind == EventKind::PullRequest && !has_failed(path));
+        paths.filter_map(|path| super::dropped::approval_run(state, repo, event, path)).collect()
+    }
+
     /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
         let mut task = self.task.clone();

@@ -18,6 +18,7 @@ pub(super) fn summarize(
     listeners: &[Listener],
     invalid: &[String],
     runs: &[NewRun],
+    drops_workflows: bool,
 ) -> ExpansionSummary {
     let is_disabled = |listener: &Listener| state.is_workflow_disabled(repo, &listener.path);
     let without_run =
@@ -43,7 +44,7 @@ pub(super) fn summarize(
     let payload = contexts::payload(event);
     let action = contexts::text_at(&payload, &["action"]);
     let head = contexts::text_at(&payload, &["pull_request", "head", "sha"]);
-    let expansion = Expansion { state, repo, event, action: &action, head: &head, enabled };
+    let expansion = Expansion { state, repo, event, action: &action, head: &head, enabled, drops_workflows };
     ExpansionSummary { coverage: expansion.coverage(), awaited: expansion.awaited(), skipped }
 }
 
@@ -55,6 +56,8 @@ struct Expansion<'a> {
     /// The commit of a pull request, as the payload names it.
     head: &'a str,
     enabled: Vec<&'a Listener>,
+    /// Whether the base would run a workflow that the event's branch does not. Only a pull request can get that approved.
+    drops_workflows: bool,
 }
 
 impl Expansion<'_> {
@@ -95,7 +98,7 @@ impl Expansion<'_> {
             }
             // Its workflows are those of the default branch, so it cannot know those of the pull request.
             PullRequestTarget => vec![PullRequest],
-            _ => Vec::from_iter(self.tests_pull_requests().then_some(PullRequest)),
+            _ => Vec::from_iter((self.drops_workflows || self.tests_pull_requests()).then_some(PullRequest)),
         }
     }
 

@@ -11,14 +11,15 @@ pub(super) struct UnstartedWorkflow {
     pub(super) why: String,
 }
 
-/// Returns the workflows of the base that a pull request hides. `commit` is where its workflows are read.
+/// Returns the workflows at `base` that a pull request hides. `commit` is where its workflows are read.
 pub(super) async fn hidden_by_pull_request(
     mirrors: &Mirrors,
     repo: RepoId,
     event: &Event,
+    base: &str,
     commit: &str,
 ) -> Result<Vec<UnstartedWorkflow>, Error> {
-    if event.kind != EventKind::PullRequest || !event.moves_ref() || is_lifted(Rule::HiddenWorkflowsFail) {
+    if event.kind != EventKind::PullRequest || is_lifted(Rule::HiddenWorkflowsFail) {
         return Ok(Vec::new());
     }
 
@@ -33,7 +34,7 @@ pub(super) async fn hidden_by_pull_request(
         };
         UnstartedWorkflow { path, why }
     };
-    let hidden = mirrors.hidden_workflows(repo, &event.base_ref, commit).await?;
+    let hidden = mirrors.hidden_workflows(repo, base, commit).await?;
     Ok(hidden.into_iter().map(describe).collect())
 }
 

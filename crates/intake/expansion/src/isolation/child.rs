@@ -41,6 +41,7 @@ pub fn serve() -> io::Result<()> {
         AnyTask::Decide(task) => perform(*task),
         AnyTask::ReadAction(task) => perform(*task),
         AnyTask::Survey(task) => perform(*task),
+        AnyTask::FindDropped(task) => perform(*task),
     }
 }
 

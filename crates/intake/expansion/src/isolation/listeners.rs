@@ -25,6 +25,8 @@ pub struct Listener {
     pub ignores_reopening: bool,
     /// Whether the event brings a new commit to a pull request, and the workflow listens only for its other types.
     pub ignores_new_commit: bool,
+    /// Whether it listens for the event's kind and activity type.
+    pub accepts_action: bool,
     /// Whether it listens for `pull_request_target` with the event's activity type.
     pub accepts_target_event: bool,
     /// Whether it listens for pushes to the branch of the event's pull request.
@@ -57,6 +59,7 @@ pub fn listener_for_event(input: ExpansionInput<'_>) -> impl Fn(&str, &Workflow)
             ignores_new_commit: action == "synchronize"
                 && workflow.on.iter().any(|trigger| trigger.event.value == input.event.kind.as_str())
                 && !listens(workflow, input.event.kind, &action),
+            accepts_action: listens(workflow, input.event.kind, &action),
             accepts_target_event: listens(workflow, PullRequestTarget, &action),
             tests_head_branch: listens_for_push(workflow, &head_ref),
             tests_merge_groups: listens(workflow, MergeGroup, "checks_requested"),

@@ -57,6 +57,7 @@ pub enum AnyTask {
     Decide(Box<Decide>),
     ReadAction(Box<ReadAction>),
     Survey(Box<Survey>),
+    FindDropped(Box<FindDropped>),
 }
 
 macro_rules! impl_into_any_task {
@@ -69,7 +70,7 @@ macro_rules! impl_into_any_task {
     };
 }
 
-impl_into_any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction, Survey);
+impl_into_any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction, Survey, FindDropped);
 
 /// Creates the runs of an event.
 #[derive(Clone, Serialize, Deserialize)]
@@ -125,6 +126,23 @@ impl Task for Expand {
 
         let runs = workflow::expand_with_hooks(files, hooks, &input, &mut RunFactory);
         Expanded { runs, listeners: listeners.take(), filtered: filtered.take(), invalid: invalid.take() }
+    }
+}
+
+/// See [`workflow::dropped_workflows`].
+#[derive(Serialize, Deserialize)]
+pub struct FindDropped {
+    pub base: WorkflowFiles,
+    pub own: WorkflowFiles,
+    pub event: Event,
+    pub changed: Option<Vec<String>>,
+}
+
+impl Task for FindDropped {
+    type Output = Vec<String>;
+
+    fn perform(self, _: &dyn Repository) -> Vec<String> {
+        workflow::dropped_workflows(&self.base, &self.own, &self.event, self.changed.as_deref())
     }
 }
 

@@ -255,6 +255,9 @@ pub struct CredentialCheck {
     pub fetch_error: Option<String>,
     /// Why commit statuses cannot be set; null if they can, or if the repository reports none.
     pub status_error: Option<String>,
+    /// Why pull requests get no comments; null if they can, or if `failure_comment` is off.
+    #[serde(default)]
+    pub comment_error: Option<String>,
 }
 
 /// A repository's last contacts with its forge. Each is null until the first one.

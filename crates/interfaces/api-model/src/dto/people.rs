@@ -155,6 +155,9 @@ pub struct PutRole {
     pub repos: Vec<String>,
     /// True if the role is also for ad hoc jobs.
     pub ad_hoc: bool,
+    /// True to add these to what the role is for already. Otherwise they replace it.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub add: bool,
 }
 
 /// Answer to giving a role.

@@ -51,9 +51,12 @@ pub struct PutRepo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forge_owner_id: Option<u64>,
     /// True if a changed clone URL still leads to the same repository, as after a rename or a move.
-    /// Otherwise, a URL that leads elsewhere replaces the repository with a new one.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub renamed: bool,
+    /// True if a changed clone URL leads to another repository, which takes the name. That deletes the old one's
+    /// secrets, variables and caches. Another host or path needs either this or `renamed`.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub replace: bool,
     #[serde(flatten)]
     pub options: ChosenOptions,
 }

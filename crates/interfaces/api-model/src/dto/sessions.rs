@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 pub struct SignInLink {
     /// Path to open at any node. Add `?next=PATH` to choose the first page.
     pub path: String,
+    /// The same link at the URL where people reach the cluster.
+    #[serde(default)]
+    pub url: String,
     /// Time when the link stops working.
     pub expires_at: u64,
 }

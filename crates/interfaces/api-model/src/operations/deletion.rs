@@ -20,7 +20,7 @@ operation! {
 operation! {
     /// Delete the logs of a run or of one of its jobs
     ///
-    /// Also deletes their annotations, summaries, failed tests and contacted hosts, and the copies that partial reruns have.
+    /// Also deletes their annotations, summaries, failed tests and contacted hosts. Covers all attempts of the run.
     DeleteLogs: DELETE "/v1/runs/{run}/logs" { run: String },
     access: Admin,
     limited_tokens: true,

@@ -1,36 +1,25 @@
 //! Health checks of disks that are too small for the history, and of what a restore has left to do. Does no I/O.
 
-use common::text::{count, relative};
-use domain::limits::DAY_MILLIS;
+use common::text::count;
 
 use super::assessment::Severity::{Notice, Warning};
 use super::assessment::{Facts, Finding};
 
-/// Long enough for somebody to notice after a weekend.
-const SHORTENED_WARNING_MILLIS: u64 = 7 * DAY_MILLIS;
-
-pub(super) fn history(Facts { state, now, .. }: &Facts) -> Vec<Finding> {
-    const MORE_ROOM: &str =
-        "free or enlarge the disk of its data directory, add a peer, or set storage.bucket";
+pub(super) fn history(Facts { state, .. }: &Facts) -> Vec<Finding> {
+    const MORE_ROOM: &str = "free or enlarge the disk of its data directory, add a peer, set storage.bucket, or keep logs and artifacts for less time";
     let mut findings = Vec::new();
     for (id, pressure) in state.disk_pressure.iter() {
         let Some(name) = state.member_name(*id).map(|name| name.as_str()) else { continue };
-        if let Some(deadline) = pressure.deadline() {
-            let effect = match state.has_default_retention() {
-                true if deadline > *now => format!("; old ones may go early {}", relative(deadline.0, now.0)),
-                true => "; old ones may go early at any time".to_owned(),
-                false => String::new(),
-            };
-            let problem = format!("the disk of {name} is too small for its logs and artifacts{effect}");
-            findings.push(Finding::new(Warning, problem, MORE_ROOM).with_nodes(&[name]));
-        }
-        if let Some(at) = pressure.shortened_at.filter(|at| now.millis_since(*at) < SHORTENED_WARNING_MILLIS)
-        {
-            let when = relative(at.0, now.0);
-            let problem = format!("old logs, artifacts or runs went early {when}, to make room on {name}");
-            let advice = format!("`troupe audit --action storage.shorten_history` lists them; {MORE_ROOM}");
-            findings.push(Finding::new(Warning, problem, advice).with_nodes(&[name]));
-        }
+        let too_small = format!("the disk of {name} is too small for its logs and artifacts");
+        let problem = match *pressure.days_left {
+            Some(days) => {
+                let days = count(usize::from(days) + 1, "day");
+                format!("at its present rate, the disk of {name} is full within {days}")
+            }
+            None if pressure.since.is_some() => too_small,
+            None => continue,
+        };
+        findings.push(Finding::new(Warning, problem, MORE_ROOM).with_nodes(&[name]));
     }
     findings
 }

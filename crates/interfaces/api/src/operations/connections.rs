@@ -253,7 +253,8 @@ pub async fn manifest_form(
     let base = api.connector.base_url();
     let title = github::app_name(owner);
     let webhook = format!("{base}/v1/connections/{name}/webhook");
-    let redirect = format!("{base}{redirect_path}");
+    // Anybody who reads the code in that redirect can fetch the App's key.
+    let redirect = format!("{}{redirect_path}", api.connector.encrypted_url());
     let accepted = github::accepted_webhook_url(&settings.api_url, &webhook);
     let manifest = github::manifest(&title, &base, &accepted, &redirect, &api.connector.callback_url(name));
     let client = api.connector.client().await.or_problem()?;

@@ -56,15 +56,23 @@ async fn list_roles(call: &Call<'_, ListRoles>) -> Result<Page<RoleView>, Proble
 endpoint!(PutRole => put_role);
 
 async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem> {
-    let dto::PutRole { repos, ad_hoc } = call.body().await?;
+    let dto::PutRole { repos, ad_hoc, add } = call.body().await?;
     let role = path_role(call)?.into();
     let (principal, who) = path_principal(call).await?;
     let mut warnings = call.queries().unmatched_patterns(&repos);
     if !call.queries().has_members(&principal) {
         warnings.push(format!("nobody who has signed in is in {who}"));
     }
-    call.commit(state_machine::PutRole { principal, role, grant: Arc::new(Grant { repos, ad_hoc }) }.into())
-        .await?;
+
+    let mut grant = Grant { repos, ad_hoc };
+    if add {
+        call.api.store.linearizable().await.or_problem()?;
+        let mut known = call.queries().grant_of_role(&principal, role);
+        grant.repos.retain(|repo| !known.repos.contains(repo));
+        known.repos.append(&mut grant.repos);
+        grant = Grant { repos: known.repos, ad_hoc: ad_hoc || known.ad_hoc };
+    }
+    call.commit(state_machine::PutRole { principal, role, grant: Arc::new(grant) }.into()).await?;
     Ok(PutRoleReply { who, warnings })
 }
 

@@ -87,8 +87,23 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         // The forge has the secret that the connection chose. The command line sends one with every change.
         input.webhook_secret = None;
     }
+    if input.renamed && input.replace {
+        return Err(Problem::invalid("replace", "a repository is either renamed or replaced"));
+    }
+    let is_intended = input.renamed || input.replace;
     let old_secrets = secret_names(call, &name);
     let command = registration::put_command(call.api, &name, input, before.as_ref())?;
+    if let Some(old) =
+        before.filter(|old| !is_intended && !domain::is_same_source(&old.clone_url, &command.clone_url))
+    {
+        let why = format!(
+            "{name} has the URL {}, so nothing was changed\n\
+             hint: if it has moved, add --renamed; for another repository add --replace, which deletes its secrets, \
+             variables and caches",
+            old.clone_url
+        );
+        return Err(Problem::new(Code::Conflict, why));
+    }
     let is_polled = *command.poll_seconds > 0;
     match call.propose_and_apply(command.into()).await? {
         Reply::Repo { id, existed } => {

@@ -87,5 +87,6 @@ pub async fn link(
     from: Option<Digest>,
 ) -> Result<SignInLink, Problem> {
     let code = open(api, caller, Some(until), from).await?;
-    Ok(SignInLink { path: format!("/sign-in/{code}"), expires_at: until.0 })
+    let path = format!("/sign-in/{code}");
+    Ok(SignInLink { url: format!("{}{path}", api.connector.encrypted_url()), path, expires_at: until.0 })
 }

@@ -63,7 +63,7 @@ pub async fn finish(
     challenge: &str,
     request: &Request,
 ) -> Result<Finished, Problem> {
-    let secret = auth::new_secret();
+    let secret = auth::new_secret(api.ca_mark());
     let (command, claims) = match verify(api, connection, challenge, request, auth::hash(&secret)).await {
         Ok(verified) => verified,
         Err(Unverified::TooManyScopes(next)) => {

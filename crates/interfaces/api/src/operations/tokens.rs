@@ -55,6 +55,15 @@ pub(crate) fn check(input: &NewToken) -> Result<(), Problem> {
     Ok(())
 }
 
+/// A form that is sent twice has the same idempotency key. It gets the same id, which the cluster refuses.
+fn new_id(call: &Context<'_>) -> Result<TokenId, Problem> {
+    let key = call.request.idempotency_key(call.caller.token)?;
+    if key.is_empty() {
+        return Ok(TokenId::from_parts(now(), rand::random()));
+    }
+    Ok(TokenId(auth::hash(&key).into_iter().fold(0, |id, byte| id << 8 | u128::from(byte))))
+}
+
 /// Generates a secret. Returns the command that stores its token, and the answer for when that has succeeded.
 pub(super) fn new_api_token(
     call: &Context<'_>,
@@ -66,8 +75,8 @@ pub(super) fn new_api_token(
     let is_limited = input.repos.is_some() || input.ad_hoc;
     let repos = input.repos.unwrap_or_default();
     let warnings = call.queries().unmatched_patterns(&repos);
-    let id = TokenId::from_parts(now(), rand::random());
-    let secret = auth::new_secret();
+    let id = new_id(call)?;
+    let secret = auth::new_secret(call.api.ca_mark());
     let command = state_machine::CreateToken {
         id,
         name: input.name,
@@ -98,7 +107,7 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     let addrs =
         members.into_iter().filter(|m| !m.leaving && m.role != Role::Admitted).map(|m| m.cluster_addr);
     let ticket = JoinTicket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
-    let id = TokenId::from_parts(now(), rand::random());
+    let id = new_id(call)?;
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let name = input.name;
     let hash = ticket.hash();

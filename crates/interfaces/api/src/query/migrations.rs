@@ -42,7 +42,7 @@ impl Queries {
 
     /// Returns whether a node has the label, or the policy says what it stands for.
     pub(crate) fn serves_label(&self, label: &str) -> bool {
-        self.offers_label(label) || self.state.policy().runs_on_target(label).is_some()
+        self.offers_label(label) || self.state.policy().runs_on_target(label, self.state.release).is_some()
     }
 
     /// Returns a key for the policy's table `runs_on` and the nearest label, unless the policy has settled the label.

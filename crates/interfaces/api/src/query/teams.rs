@@ -125,6 +125,11 @@ impl Queries {
             .then(|| format!("people who signed in and are in none of these groups lose access: {count}"))
     }
 
+    /// Returns an empty grant if the principal lacks the role.
+    pub(crate) fn grant_of_role(&self, principal: &Principal, role: domain::Role) -> domain::Grant {
+        self.state.roles.get(&(principal.clone(), role)).map(|grant| (**grant).clone()).unwrap_or_default()
+    }
+
     pub(crate) fn role_views(&self) -> Vec<RoleView> {
         let all = self.state.roles.iter();
         all.map(|((who, role), grant)| RoleView::new(self.state.principal_name(who), *role, grant)).collect()

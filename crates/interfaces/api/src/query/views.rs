@@ -60,7 +60,9 @@ impl Queries {
 
     pub(crate) fn token_views(&self) -> Vec<TokenView> {
         let join = self.state.join_tokens.iter().map(|(id, token)| TokenView::from_join_token(*id, token));
-        self.tokens().map(|(id, token)| TokenView::from_token(id, token)).chain(join).collect()
+        let mut own = Vec::from_iter(self.tokens().map(|(id, token)| TokenView::from_token(id, token)));
+        own.sort_by_key(|token| token.created_at);
+        own.into_iter().chain(join).collect()
     }
 
     /// Returns the rules that belong to a repository, or those that belong to none.
@@ -150,7 +152,7 @@ impl Queries {
     }
 
     /// Returns the names of the secrets that a scope gets from prefixes, each with its prefix and a `*`.
-    pub(crate) fn inherited_secrets(&self, scope: &ValueScope) -> BTreeMap<String, String> {
+    pub fn inherited_secrets(&self, scope: &ValueScope) -> BTreeMap<String, String> {
         let all = inherited(scope, |repo| self.state.secrets_for(repo, None));
         all.map(|(secret, pattern)| (secret.name.to_owned(), pattern)).collect()
     }

@@ -3,16 +3,18 @@
 
 mod reply;
 mod request;
+mod trust;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Cause;
-use domain::ParseIdError;
+use domain::{CaMark, InvalidCaMark, ParseIdError};
 use futures::{Stream, StreamExt};
 use reqwest::{Certificate, Response, StatusCode};
 use serde::Serialize;
@@ -20,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Failure, confirm_removal, output};
 use api_model::operations::probes::Health;
-use api_model::{Code, KEEP_HEADER, KEEP_PROTECTIONS, Operation, Problem};
+use api_model::{Code, KEEP_HEADER, KEEP_PROTECTIONS, NEEDS_HTTPS_HEADER, Operation, Problem};
 pub use reply::Reply;
 pub use request::ApiRequest;
 
@@ -44,11 +46,15 @@ pub struct Client {
     addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
     ca: Option<Arc<Path>>,
+    mark: Option<CaMark>,
+    /// The plain addresses on other machines that have agreed to take a token.
+    plain_addrs: Arc<Mutex<BTreeSet<String>>>,
 }
 
 fn build_http(
     addrs: &[String],
     ca: Option<&Path>,
+    mark: Option<CaMark>,
     read_timeout: Duration,
 ) -> Result<reqwest::Client, Failure> {
     // This fails only if a crypto provider is already installed, which is fine.
@@ -63,7 +69,9 @@ fn build_http(
     Ok(match ca {
         Some(path) => trust_only(builder, path)
             .map_err(|error| Failure::CaCert { path: path.to_owned(), source: error.into() })?,
-        None => builder.build()?,
+        None => builder
+            .tls_backend_preconfigured(trust::settings(mark).map_err(std::io::Error::other)?)
+            .build()?,
     })
 }
 
@@ -76,6 +84,7 @@ impl Client {
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
+        let mark = ca_mark(addrs)?.or(CaMark::in_token(token.trim()));
         let mut addrs = base_urls(addrs, ca)?;
         if addrs.is_empty() {
             addrs = base_urls(&[DEFAULT_ADDR.to_owned()], ca)?;
@@ -84,19 +93,21 @@ impl Client {
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Failure::InvalidToken);
         }
-        let http = build_http(&addrs, ca, READ_TIMEOUT)?;
+        let http = build_http(&addrs, ca, mark, READ_TIMEOUT)?;
         Ok(Self {
             http,
             addrs: addrs.into(),
             addr_index: Arc::default(),
             token: token.into(),
             ca: ca.map(Arc::from),
+            mark,
+            plain_addrs: Arc::default(),
         })
     }
 
     /// Returns a client for a request whose answer may take long.
     pub fn with_read_timeout(&self, timeout: Duration) -> Result<Self, Failure> {
-        Ok(Self { http: build_http(&self.addrs, self.ca.as_deref(), timeout)?, ..self.clone() })
+        Ok(Self { http: build_http(&self.addrs, self.ca.as_deref(), self.mark, timeout)?, ..self.clone() })
     }
 
     /// Returns a client that uses only the address at `index` (wrapping around) and never fails over.
@@ -223,6 +234,8 @@ impl Client {
             // received the request, it may still execute it, so failing over would be too late.
             let why = if !is_repeatable && !is_last && self.is_frozen(&addr).await {
                 FROZEN_REASON.to_owned()
+            } else if let Some(why) = Box::pin(self.check_plain_addr(&addr)).await? {
+                why
             } else {
                 match self.unless_frozen(request.send()).await {
                     Some(Ok(response)) if response.status() == StatusCode::INSUFFICIENT_STORAGE => {
@@ -251,6 +264,33 @@ impl Client {
                 return disk_full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", "), tls_errors });
             }
             self.use_next_addr();
+        }
+    }
+
+    /// Asks before the token crosses a network in the clear. A node agrees only behind a proxy that its operator has
+    /// named. Returns why the address did not answer, if it did not.
+    async fn check_plain_addr(&self, addr: &str) -> Result<Option<String>, Failure> {
+        let agreed = || self.plain_addrs.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_exposed = !self.token.is_empty() && addr.starts_with("http://") && !is_loopback(addr);
+        if !is_exposed || agreed().contains(addr) {
+            return Ok(None);
+        }
+
+        let probe = ApiRequest::new(&Health {}).build(&self.http, addr).send();
+        match self.unless_frozen(probe).await {
+            None => Ok(Some(FROZEN_REASON.to_owned())),
+            Some(Err(error)) => Ok(Some(root_cause(&error))),
+            Some(Ok(answer)) if answer.headers().contains_key(NEEDS_HTTPS_HEADER) => {
+                let why = format!(
+                    "use {} instead of {addr}, so that nobody on the network can read your token",
+                    addr.replacen("http", "https", 1)
+                );
+                Err(Problem::new(Code::Forbidden, why).into())
+            }
+            Some(Ok(_)) => {
+                agreed().insert(addr.to_owned());
+                Ok(None)
+            }
         }
     }
 
@@ -372,32 +412,50 @@ fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Cli
     builder.tls_certs_only(certificates).build().map_err(CaCertError::Tls)
 }
 
-fn is_loopback(addr: &str) -> bool {
-    url::Url::parse(addr).is_ok_and(|url| match url.host() {
-        Some(url::Host::Ipv4(ip)) => ip.is_loopback(),
-        Some(url::Host::Ipv6(ip)) => ip.is_loopback(),
-        name => name == Some(url::Host::Domain("localhost")),
-    })
+pub(crate) fn is_loopback(addr: &str) -> bool {
+    url::Url::parse(addr).is_ok_and(|url| url.host_str().is_some_and(domain::is_loopback_host))
+}
+
+/// Gives `HOST:PORT` the scheme that it needs: HTTPS, except on loopback.
+#[must_use]
+pub fn with_scheme(addr: &str) -> String {
+    let plain = format!("http://{addr}");
+    if is_loopback(&plain) { plain } else { format!("https://{addr}") }
+}
+
+/// Returns the mark at the end of a link, as in `https://ci.example.com:7070#MARK`.
+pub fn ca_mark(addrs: &[String]) -> Result<Option<CaMark>, Failure> {
+    let Some((addr, mark)) = addrs.iter().find_map(|addr| addr.trim().split_once('#')) else {
+        return Ok(None);
+    };
+    let bad = |error: InvalidCaMark| Failure::InvalidAddress {
+        addr: format!("{addr}#{mark}"),
+        source: error.into(),
+    };
+    mark.parse().map(Some).map_err(bad)
 }
 
 /// Converts the addresses that are not blank to base URLs.
 pub fn base_urls(addrs: &[String], ca: Option<&Path>) -> Result<Vec<String>, Failure> {
-    // Default to HTTPS when a CA is given: the user then expects the token to be sent encrypted.
-    let scheme = if ca.is_some() { "https" } else { "http" };
     let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
-    named.map(|addr| base_url(addr, scheme)).collect()
+    named.map(|addr| base_url(addr, ca)).collect()
 }
 
-/// Validates an address and converts it to a base URL, adding `scheme` if the address has none.
-fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
-    let whole = if addr.contains("://") { addr.to_owned() } else { format!("{scheme}://{addr}") };
+/// Validates an address and converts it to a base URL, without a mark.
+fn base_url(addr: &str, ca: Option<&Path>) -> Result<String, Failure> {
+    let whole = match addr.split_once('#').map_or(addr, |(before, _)| before) {
+        url if url.contains("://") => url.to_owned(),
+        // With a CA, the user expects the token to be sent encrypted even on loopback.
+        host if ca.is_some() => format!("https://{host}"),
+        host => with_scheme(host),
+    };
     let bad = |source: Cause| Failure::InvalidAddress { addr: addr.to_owned(), source };
     let url = url::Url::parse(&whole).map_err(|error| bad(error.into()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(bad(format!("the scheme must be http or https, not {}", url.scheme()).into()));
     }
-    if url.query().is_some() || url.fragment().is_some() {
-        return Err(bad("it must not have a query or a fragment".into()));
+    if url.query().is_some() {
+        return Err(bad("it must not have a query".into()));
     }
     Ok(whole.trim_end_matches('/').to_owned())
 }

@@ -48,6 +48,7 @@ fn person_cards(visit: &Visit, person: &PersonView, current: &TokenView, all: &[
             (fact("Groups", tags_or(&person.groups, "None")))
             (fact("Repositories with a role from the forge", person.forge_repos))
             (fact("Last confirmed", visit.time(person.renewed_at)))
+            (fact("Command line", html! { code { "troupe login " (visit.api.login_url()) } }))
         }
         (list_card("Roles from administrators", "None.", roles, Markup::default()))
         (list_card("Tokens", "None.", rows(false), html! { a.button href="/account/tokens/new" { "Create token" } }))

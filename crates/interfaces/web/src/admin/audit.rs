@@ -12,7 +12,7 @@ use crate::forms::{filter, paging};
 use crate::html::widgets::empty;
 use crate::html::{Page, Status};
 use crate::settings::fields::display;
-use crate::visit::{Visit, non_empty};
+use crate::visit::{FIRST_TOKEN, FIRST_TOKEN_SHOWN, Visit, non_empty};
 
 /// The API has the whole values.
 const MAX_VALUE_CHARS: usize = 300;
@@ -20,6 +20,7 @@ const MAX_VALUE_CHARS: usize = 300;
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let filters = ["actor", "repo", "action"].map(|name| (name, visit.query(name)));
     let [actor, repo, action] = filters.map(|(_, value)| non_empty(value));
+    let actor = actor.map(|typed| stored_actor(visit, typed));
     let cursor = non_empty(visit.query("cursor"));
     let found = visit.get(ListAudit { actor, repo, action, cursor, limit: Some(100), since: None }).await?;
     let rows = html! { @for record in &found.items { (row(visit, record)) } };
@@ -35,6 +36,18 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
         div.card { @if found.items.is_empty() { (empty(if_empty)) } @else { ul.rows #audit { (rows) } } }
         (paging(visit, AUDIT.path, &filters, found.next.as_deref()))
     }))
+}
+
+/// The header names a token's holder otherwise than the log does.
+fn stored_actor(visit: &Visit, typed: String) -> String {
+    let queries = visit.queries();
+    if typed == FIRST_TOKEN_SHOWN {
+        format!("token:{FIRST_TOKEN}")
+    } else if !queries.is_person() && queries.viewer_name() == Some(&typed) {
+        format!("token:{typed}")
+    } else {
+        typed
+    }
 }
 
 fn row(visit: &Visit, record: &AuditView) -> Markup {

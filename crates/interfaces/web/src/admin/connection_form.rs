@@ -98,7 +98,7 @@ fn token_hint(kind: Kind) -> &'static str {
     match kind {
         Kind::Gitlab => "Of an account that maintains the projects, with the scope api.",
         _ => {
-            "Of a site administrator, with the scopes write:admin, read:organization, write:repository and write:user. \
+            "Of a site administrator, with the scopes write:admin, write:issue, read:organization, write:repository and write:user. \
              Without write:admin, jobs get no github.token."
         }
     }

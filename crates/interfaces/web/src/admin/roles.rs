@@ -66,8 +66,9 @@ pub(crate) async fn give_dialog(visit: &Visit, fields: Fields<'_>) -> Result<Pag
         (fields.choice("role", "Role", &ROLES, visit.query("role")))
         (inputs(&catalog::ROLE, &["repos", "ad_hoc"], &json!(stored), fields))
     };
-    let title = "Give role".to_owned();
-    let submit = Submit::Primary("Give role");
+    let action = if stored.is_some() { "Change role" } else { "Give role" };
+    let title = action.to_owned();
+    let submit = Submit::Primary(action);
     Ok(FormPage { section: Some(Section::Admin), title, body, submit, back: PEOPLE.path }
         .render(visit, fields))
 }
@@ -85,8 +86,20 @@ pub(crate) async fn give(visit: &Visit, form: &Form) -> Answer {
 
 async fn put(visit: &Visit, form: &Form) -> Result<PutRoleReply, Problem> {
     let required = |field| form.optional(field).ok_or_else(|| Problem::invalid(field, "must not be empty"));
-    let grant = dto::PutRole { repos: form.list("repos"), ad_hoc: form.is_checked("ad_hoc") };
-    visit.post(PutRole { who: required("who")?, role: required("role")? }, form, &grant).await
+    let who = required("who")?;
+    let role = required("role")?;
+    let old = selected(visit).await?;
+
+    // Only the role whose repositories the form has shown may lose any.
+    let was_shown = old.as_ref().is_some_and(|old| old.who == who && old.role.as_str() == role);
+    let grant =
+        dto::PutRole { repos: form.list("repos"), ad_hoc: form.is_checked("ad_hoc"), add: !was_shown };
+    let given = visit.post(PutRole { who, role: role.clone() }, form, &grant).await?;
+
+    if let Some(old) = old.filter(|old| old.who != given.who || old.role.as_str() != role) {
+        visit.post(RemoveRole { role: old.role.as_str().to_owned(), who: old.who }, form, &()).await?;
+    }
+    Ok(given)
 }
 
 pub(crate) async fn take_dialog(visit: &Visit) -> Result<Page, Problem> {

@@ -54,7 +54,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     };
     let body = html! {
         div.heading { h1 { "Repositories" } @if let Some(add) = add { div.actions { (add) } } }
-        div.card { @if rows.0.is_empty() { (empty("No repositories yet.")) } @else { ul.rows { (rows) } } }
+        div.card { @if rows.0.is_empty() { (empty(visit.unless_roleless("No repositories yet."))) } @else { ul.rows { (rows) } } }
     };
     Ok(Page::new(Section::Repos, "Repositories", body).live())
 }

@@ -230,7 +230,7 @@ impl<'a> RunPage<'a> {
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
             @if view.shadow { p.notice.running { "This run is in shadow. It skips deployments, and counts only for the comparison with the forge." } }
             @if view.needs_approval {
-                @let why = match queries.run(self.id).and_then(|run| run.event.approval_cause(true)) {
+                @let why = match queries.approval_cause(self.id) {
                     None | Some(domain::ApprovalCause::Fork) => "This run comes from a fork and needs approval.".to_owned(),
                     Some(cause) => format!("This run needs approval, because {}.", cause.as_str()),
                 };

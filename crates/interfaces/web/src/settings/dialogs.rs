@@ -41,11 +41,13 @@ pub(super) fn page(
         Dialog::Secret => (title("secret"), secret(settings, name, fields)?),
         Dialog::Variable => (title("variable"), variable(visit, settings, name, fields)?),
         Dialog::Environment => (title("environment"), environment(settings.environment.as_ref(), fields)),
-        Dialog::RemoveSecret => removal(
-            "Its value cannot be restored. In an environment, jobs then get the repository's secret of this name.",
-        ),
+        Dialog::RemoveSecret => {
+            let next = settings.inherited_secrets(&visit.queries()).remove(name);
+            removal(&format!("Its value cannot be restored. {}", describe_successor(next)))
+        }
         Dialog::RemoveVariable => {
-            removal("Workflows that use it get an empty value, or that of the repository.")
+            let next = settings.inherited_variables(&visit.queries()).remove(name);
+            removal(&describe_successor(next.map(|(_, place)| place)))
         }
         Dialog::RemoveEnvironment => removal(
             "Its rules, secrets and variables go too. If it has rules, its jobs that have not started fail. Later ones run from any ref without approval.",
@@ -62,6 +64,12 @@ pub(super) fn page(
     let submit = if saves { Submit::Primary("Save") } else { Submit::Danger("Remove") };
     let back = &settings.url_of(settings.environment_name());
     Ok(FormPage { section: Some(Section::Repos), title, body, submit, back }.render(visit, fields))
+}
+
+/// `place` is where a secret or variable of the same name is set.
+fn describe_successor(place: Option<String>) -> String {
+    place
+        .map_or("Jobs then get an empty value.".to_owned(), |place| format!("Jobs then get that of {place}."))
 }
 
 fn secret(settings: &Settings, name: &str, fields: Fields<'_>) -> Result<Markup, Problem> {

@@ -124,6 +124,31 @@ impl Settings {
         }
     }
 
+    /// Returns the variables that jobs get unless they are overridden here, each with its value and where it is set.
+    fn inherited_variables(&self, queries: &Queries) -> BTreeMap<String, (String, String)> {
+        let Some(repo) = &self.repo else { return BTreeMap::new() };
+        let scope = ValueScope::Repo(repo.id);
+
+        // Longer prefixes come later, and override shorter ones. The repository overrides them all.
+        let of_prefixes = queries.inherited_variables(&scope).into_iter();
+        let mut all = BTreeMap::from_iter(of_prefixes.map(|(one, prefix)| (one.name, (one.value, prefix))));
+        for (name, value) in queries.variables_in(&scope).into_iter().filter(|_| self.environment.is_some()) {
+            all.insert(name.to_owned(), (value.to_owned(), self.owner.clone()));
+        }
+        all
+    }
+
+    /// Like [`Self::inherited_variables`], with only the place of each secret.
+    fn inherited_secrets(&self, queries: &Queries) -> BTreeMap<String, String> {
+        let Some(repo) = self.repo.as_ref().filter(|_| self.environment.is_some()) else {
+            return self.secrets.inherited.clone();
+        };
+
+        let scope = ValueScope::Repo(repo.id);
+        let of_repo = queries.secret_names(&scope).into_iter().map(|name| (name, self.owner.clone()));
+        queries.inherited_secrets(&scope).into_iter().chain(of_repo).collect()
+    }
+
     /// Returns the repository's variables if an environment is selected, which may override them.
     fn repo_variables<'a>(&self, queries: &'a Queries) -> BTreeMap<&'a str, &'a str> {
         let repo = self.repo.as_ref().filter(|_| self.environment.is_some());

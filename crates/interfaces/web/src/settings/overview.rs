@@ -1,6 +1,6 @@
 //! Lists the settings of a repository, an environment or a name prefix, with links to the dialogs that change them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::Problem;
 use api::dto::{EnvironmentView, SecretLimitsView};
@@ -44,7 +44,7 @@ pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Pro
                 ul.rows { (row(settings, &environment.name, html! { (describe_rules(environment)) }, [Dialog::Environment, Dialog::RemoveEnvironment])) }
             }))
         }
-        (secrets(visit, &queries, settings)) (variables(visit, &queries, settings, whole_repo))
+        (secrets(visit, &queries, settings)) (variables(visit, &queries, settings))
         @if let Some(repo) = whole_repo {
             (prefixes(&queries, settings, repo))
             (environments(&queries, settings, repo))
@@ -83,24 +83,18 @@ fn secrets(visit: &Visit, queries: &Queries, settings: &Settings) -> Markup {
         @for name in &settings.secrets.names {
             (row(settings, name, html! { (describe_limits(settings.secrets.limits.get(name))) (last_change(name)) }, [Dialog::Secret, Dialog::RemoveSecret]))
         }
-        @for (name, prefix) in &settings.secrets.inherited { (inherited_row(name, "", prefix, settings.has_secret(name))) }
+        @for (name, prefix) in &settings.inherited_secrets(queries) { (inherited_row(name, "", prefix, settings.has_secret(name))) }
     };
     list_card("Secrets", "None.", rows, dialog_button(settings, Dialog::Secret, "Add secret"))
 }
 
-fn variables(visit: &Visit, queries: &Queries, settings: &Settings, repo: Option<&Repository>) -> Markup {
+fn variables(visit: &Visit, queries: &Queries, settings: &Settings) -> Markup {
     let last_change = last_changes(visit, queries, settings, "variable.put");
-    // Longer prefixes come later, and override shorter ones.
-    let inherited = repo.into_iter().flat_map(|repo| queries.inherited_variables(&ValueScope::Repo(repo.id)));
-    let inherited: BTreeMap<_, _> = inherited.map(|(one, prefix)| (one.name, (one.value, prefix))).collect();
     let rows = html! {
         @for one in &settings.variables {
             (row(settings, &one.name, html! { code { (shorten(&one.value, 200)) } (last_change(&one.name)) }, [Dialog::Variable, Dialog::RemoveVariable]))
         }
-        @for (name, value) in settings.repo_variables(queries) {
-            (inherited_row(name, &shorten(value, 200), &settings.owner, settings.variable(name).is_some()))
-        }
-        @for (name, (value, prefix)) in &inherited {
+        @for (name, (value, prefix)) in &settings.inherited_variables(queries) {
             (inherited_row(name, &shorten(value, 200), prefix, settings.variable(name).is_some()))
         }
     };

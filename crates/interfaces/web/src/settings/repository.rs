@@ -144,7 +144,8 @@ pub(super) async fn check_credentials(visit: &Visit, repo: &Repository, form: &F
             None if repo.view.statuses.is_none() => p { "This repository sends no commit statuses." },
             None => p.notice.succeeded { "The token for commit statuses is accepted." },
         }
-        @if check.fetch_error.is_some() || check.status_error.is_some() {
+        @if let Some(error) = &check.comment_error { p.notice.failed role="alert" { "Cannot comment on pull requests: " (error) } }
+        @if check.fetch_error.is_some() || check.status_error.is_some() || check.comment_error.is_some() {
             @match &repo.view.connection {
                 Some(name) => p { "An administrator of the cluster can replace the credentials of the connection " (name) "." },
                 None => p { "An administrator of the cluster can replace the credentials under Registration." },

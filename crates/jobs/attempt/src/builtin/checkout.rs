@@ -76,6 +76,7 @@ impl CheckoutRequest {
                 key: text("ssh-key"),
                 user: text("ssh-user"),
                 known_hosts: text("ssh-known-hosts"),
+                is_lenient: !is_true_or_empty("ssh-strict"),
             },
             persist: persists_credentials(inputs.0.iter().map(|(name, value)| (name, value))),
             path: text("path"),
@@ -149,6 +150,7 @@ fn is_cloned_with_credentials(repo: &Repo) -> bool {
 pub(super) async fn run(
     ctx: &StepContext,
     files: &JobFiles,
+    version: u16,
     with: &RawInputs,
 ) -> Result<BuiltinOutput, CheckoutError> {
     let (id, repo) = ctx.repo.as_ref().ok_or(CheckoutError::NoRepository)?;
@@ -167,7 +169,7 @@ pub(super) async fn run(
                 &request.git_ref,
             )?;
         }
-        return check_out_other_repository(ctx, files, request).await;
+        return check_out_other_repository(ctx, files, version, request).await;
     }
     if is_cloned_with_credentials(repo) {
         let given = [request.credentials.token.as_str(), request.credentials.key.as_str()];
@@ -177,7 +179,7 @@ pub(super) async fn run(
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } = request
         .persisted_credentials()
-        .prepare(ctx, files, web.as_ref().unwrap_or(&url), &request.path)
+        .prepare(ctx, files, version, web.as_ref().unwrap_or(&url), &request.path)
         .await?;
     let name = request.source_name();
     let recorded = recorded_checkout::find(ctx, &name)?;
@@ -329,6 +331,7 @@ fn web_url(repo: &Repo) -> Option<CloneUrl> {
 async fn check_out_other_repository(
     ctx: &StepContext,
     files: &JobFiles,
+    version: u16,
     request: CheckoutRequest,
 ) -> Result<BuiltinOutput, CheckoutError> {
     // Do not take the server from environment variables: the job could name any server there.
@@ -361,7 +364,7 @@ async fn check_out_other_repository(
     }
     record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
     let PushConfig { origin, config } =
-        request.persisted_credentials().prepare(ctx, files, &url, &request.path).await?;
+        request.persisted_credentials().prepare(ctx, files, version, &url, &request.path).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     let sparse =

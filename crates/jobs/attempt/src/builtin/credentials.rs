@@ -1,15 +1,19 @@
-//! Stores credentials in a checkout's git configuration, so that later steps can push, as on GitHub.
+//! Leaves a checkout's credentials where the published action does, so that later steps can push.
 
 use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use git::CloneUrl;
+use storage::snapshots::CREDENTIALS_PREFIX;
 
 use super::error::CheckoutError;
 use super::git_logins::GitLogin;
 use crate::job_files::JobFiles;
 use crate::machine::step::StepContext;
+
+/// From this version on, the published action keeps its token out of the workspace.
+const FIRST_WITH_TOKEN_FILE: u16 = 6;
 
 /// The token and SSH inputs of a checkout step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,8 +23,10 @@ pub struct Credentials {
     pub(super) key: String,
     /// The user for SSH. Empty for `git`.
     pub(super) user: String,
-    /// Lines in `known_hosts` format. If empty, the first host key that the server presents is accepted.
+    /// Lines in `known_hosts` format.
     pub(super) known_hosts: String,
+    /// Whether the job's own configuration of SSH decides about unknown hosts.
+    pub(super) is_lenient: bool,
 }
 
 /// What a checkout needs so that later steps can push.
@@ -60,11 +66,12 @@ impl Credentials {
         self,
         ctx: &StepContext,
         files: &JobFiles,
+        version: u16,
         url: &CloneUrl,
         path: &str,
     ) -> Result<PushConfig, CheckoutError> {
         if let Some(url) = self.with_key(url)? {
-            let command = self.store(ctx, files).await.map_err(CheckoutError::SshKey)?;
+            let command = self.store(ctx, files, &url).await.map_err(CheckoutError::SshKey)?;
             return Ok(PushConfig {
                 origin: url.redacted(),
                 config: git_config("core", "sshCommand", &command),
@@ -80,8 +87,13 @@ impl Credentials {
             ctx.output.write_line(why).await;
             return Ok(PushConfig { origin, config: String::new() });
         };
+        let token_file = (version >= FIRST_WITH_TOKEN_FILE).then(|| file_name(ctx, "config"));
         if let Some(prefix) = login.strip_suffix(&self.token).filter(|_| ctx.renews_token) {
-            let stored = GitLogin { checkout: path.to_owned(), prefix: prefix.to_owned() };
+            let stored = GitLogin {
+                checkout: path.to_owned(),
+                token_file: token_file.clone(),
+                prefix: prefix.to_owned(),
+            };
             let root = ctx.node.attempt_directory(ctx.attempt);
             traced::blocking(move || stored.store(&root)).await.map_err(CheckoutError::Login)?;
         }
@@ -89,22 +101,35 @@ impl Credentials {
         ctx.output.write_line(&format!("{}{login}", workflow::steps::commands::OWN_MASK)).await;
         let section = format!("http \"{}/\"", server_url(&origin));
         let config = git_config(&section, "extraheader", &format!("Authorization: Basic {login}"));
-        Ok(PushConfig { origin, config })
+        let Some(name) = token_file else { return Ok(PushConfig { origin, config }) };
+
+        // git fails on an included file that it may not read, and a Docker action may run as any user.
+        let file = files.write_for_all_users(name, config).await.map_err(CheckoutError::Login)?;
+        // Other actions look for `includeIf`. The pattern fits each path at which a container sees the checkout.
+        Ok(PushConfig { origin, config: git_config("includeIf \"gitdir:**\"", "path", &file) })
     }
 
     /// Writes the SSH key and known hosts where only the steps can read them. Returns the `ssh` command that
     /// uses both.
-    async fn store(&self, ctx: &StepContext, files: &JobFiles) -> io::Result<String> {
+    async fn store(&self, ctx: &StepContext, files: &JobFiles, url: &CloneUrl) -> io::Result<String> {
+        let known_hosts = match self.known_hosts.is_empty() {
+            true => ctx.node.mirrors.host_keys(url).await?,
+            false => self.known_hosts.clone(),
+        };
+
         // ssh refuses a key file whose last line has no line end.
         let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));
-        let key = files.write_secret(format!("ssh-key-{}", ctx.order), text(&self.key)).await?;
-        let known = files.write_secret(format!("known-hosts-{}", ctx.order), text(&self.known_hosts)).await?;
-        let checking = if self.known_hosts.is_empty() { "accept-new" } else { "yes" };
+        let key = files.write_secret(file_name(ctx, "key"), text(&self.key)).await?;
+        let known = files.write_secret(file_name(ctx, "hosts"), text(&known_hosts)).await?;
+        let checking = if self.is_lenient { "" } else { "-o StrictHostKeyChecking=yes -o CheckHostIP=no " };
         Ok(format!(
-            "ssh -i '{key}' -o IdentitiesOnly=yes -o CheckHostIP=no -o StrictHostKeyChecking={checking} \
-             -o 'UserKnownHostsFile={known}'"
+            "ssh -i '{key}' -o IdentitiesOnly=yes {checking}-o 'UserKnownHostsFile=\"{known}\" ~/.ssh/known_hosts'"
         ))
     }
+}
+
+fn file_name(ctx: &StepContext, extension: &str) -> String {
+    format!("{CREDENTIALS_PREFIX}{}.{extension}", ctx.order)
 }
 
 /// Formats one setting for git's configuration file.

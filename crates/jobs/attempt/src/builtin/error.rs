@@ -65,7 +65,7 @@ pub enum CheckoutError {
     Url { input: &'static str, source: git::InvalidCloneUrl },
     #[error("cannot store ssh-key: {0}")]
     SshKey(#[source] io::Error),
-    #[error("cannot remember where the token is kept: {0}")]
+    #[error("cannot keep the token for later steps: {0}")]
     Login(#[source] io::Error),
     #[error("repository: the run's own repository has no URL with http or https")]
     NoServer,

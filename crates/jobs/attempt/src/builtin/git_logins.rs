@@ -1,18 +1,21 @@
 //! Remembers which checkouts hold a token, so that a renewed one can take its place.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::stored;
+use crate::machine::files::JobFile;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GitLogin {
     /// Relative to the workspace.
     pub(super) checkout: String,
+    /// The name of the file in the temporary directory, if the token is not in the checkout itself.
+    pub(super) token_file: Option<String>,
     /// The user's name and a colon.
     pub(super) prefix: String,
 }
@@ -38,7 +41,10 @@ impl GitLogin {
         STANDARD.encode(format!("{}{token}", self.prefix))
     }
 
-    pub(crate) fn config_path(&self) -> PathBuf {
-        Path::new(&self.checkout).join(".git/config")
+    pub(crate) fn file(&self) -> JobFile {
+        match &self.token_file {
+            Some(name) => JobFile::Temporary(name.clone()),
+            None => JobFile::InWorkspace(Path::new(&self.checkout).join(".git/config")),
+        }
     }
 }

@@ -43,7 +43,9 @@ pub async fn run(
     };
     let with = &with.iter().map(translate).collect();
     Ok(match what {
-        BuiltinAction::Checkout => ctx.node.mirrors.run_operation(|| checkout::run(ctx, files, with)).await?,
+        BuiltinAction::Checkout => {
+            ctx.node.mirrors.run_operation(|| checkout::run(ctx, files, version, with)).await?
+        }
         BuiltinAction::Cache => cache::run(ctx, files, with).await?,
         BuiltinAction::CacheRestore => cache::restore(ctx, files, with).await?,
         BuiltinAction::CacheSave => cache::save(ctx, files, with).await,

@@ -42,6 +42,10 @@ impl JobFiles {
         self.machine.write_private(name, text, FileOwner::Job).await
     }
 
+    pub(crate) async fn write_for_all_users(&self, name: String, text: String) -> io::Result<String> {
+        self.machine.write_private(name, text, FileOwner::AllOfJob).await
+    }
+
     /// Returns None if the job runs as plain processes.
     async fn home(&self, step: &StepContext) -> Result<Option<String>, FilesError> {
         match self.machine.containers() {

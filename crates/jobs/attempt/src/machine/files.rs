@@ -38,9 +38,9 @@ pub trait MachineFiles: Send + Sync {
     ) -> Result<String, HashError>;
     /// Reads a file of the workspace. Returns None unless it is a regular file of at most `limit` bytes. Blocking.
     fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>>;
-    /// Changes a small text file of the workspace in place. Follows no link. Blocking.
-    fn edit(&self, workspace: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()>;
-    /// Writes a file into the job's temporary directory, which only its owner can read. Returns its path in the job.
+    /// Changes a small text file in place. Follows no link. Blocking.
+    fn edit(&self, workspace: &Workspace, file: &JobFile, change: &dyn Fn(&mut String)) -> io::Result<()>;
+    /// Writes a file into the job's temporary directory, which only `owner` can read. Returns its path in the job.
     fn write_private(
         &self,
         name: String,
@@ -78,7 +78,16 @@ pub trait MachineFiles: Send + Sync {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileOwner {
     Job,
+    /// The job's user owns the file, and the job's other users can read it.
+    AllOfJob,
     Node,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum JobFile {
+    InWorkspace(PathBuf),
+    /// The name of a file in the temporary directory.
+    Temporary(String),
 }
 
 /// An [`artifacts::FetchArchive`] that can move to a blocking thread.

@@ -93,7 +93,7 @@ async fn adopt(running: &mut RunningAttempt, issued: IssuedToken) -> io::Result<
         for login in GitLogin::read_all(&root)? {
             // The job may have removed the checkout, or changed its credentials.
             let renew = |text: &mut String| tokens.renew_in(text, |token| login.encode(token));
-            if let Err(error) = machine.edit(&workspace, &login.config_path(), &renew) {
+            if let Err(error) = machine.edit(&workspace, &login.file(), &renew) {
                 tracing::debug!(%error, "cannot renew the token in a checkout");
             }
         }

@@ -7,21 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use super::secret_forms::{encoded_forms, plain_forms};
 
 /// Maximum total size of all patterns. Each byte takes about 30 bytes of memory.
 pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// In a secret with several lines, each line of at least this many bytes is also masked alone. A single brace
-/// is not a secret.
-const MIN_LINE_BYTES: usize = 4;
-/// Secrets of at least this many bytes are also masked in base64.
-const MIN_BASE64_BYTES: usize = 6;
-
-/// Extra characters that URL encoders leave unescaped: none for strict RFC 3986, then JavaScript's and
-/// Python's.
-const UNESCAPED_IN_URLS: [&[u8]; 3] = [b"", b"!'()*", b"/"];
-
 const NONE: u32 = u32::MAX;
 
 #[derive(Debug, Clone, Copy)]
@@ -189,59 +178,6 @@ impl Mask {
     }
 }
 
-/// Returns the texts to mask for a secret: the whole secret, and each of its lines that is long enough.
-fn secret_and_lines(secret: &str) -> impl Iterator<Item = &str> {
-    let secret = secret.trim_end_matches(['\r', '\n']);
-    let whole = std::iter::once(secret).filter(|secret| !secret.trim().is_empty());
-    whole.chain(
-        secret.lines().map(str::trim).filter(move |line| line.len() >= MIN_LINE_BYTES && *line != secret),
-    )
-}
-
-fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
-    secret_and_lines(secret).map(|text| text.as_bytes().to_vec()).collect()
-}
-
-/// Returns common encodings in which a secret may be printed: base64 at each of the three alignments, and the
-/// JSON, URL and XML escapes.
-fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
-    let mut forms = Vec::new();
-    for text in secret_and_lines(secret) {
-        if text.len() >= MIN_BASE64_BYTES {
-            for shift in 0..3 {
-                let padded = [&[0; 2][..shift], text.as_bytes()].concat();
-                // Leave out characters that also encode neighbouring bytes.
-                let from = (shift * 8).div_ceil(6);
-                let to = padded.len() * 8 / 6;
-                for encoded in [STANDARD_NO_PAD.encode(&padded), URL_SAFE_NO_PAD.encode(&padded)] {
-                    forms.push(encoded.as_bytes()[from..to].to_vec());
-                }
-            }
-        }
-        let json = serde_json::Value::from(text).to_string().into_bytes();
-        forms.push(json[1..json.len() - 1].to_vec());
-        forms.extend(UNESCAPED_IN_URLS.map(|kept| percent_encode(text, kept)));
-        let xml = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-        forms.push(xml.clone().into_bytes());
-        for apostrophe in ["&apos;", "&#39;"] {
-            forms.push(xml.replace('"', "&quot;").replace('\'', apostrophe).into_bytes());
-        }
-    }
-    forms
-}
-
-fn percent_encode(text: &str, kept: &[u8]) -> Vec<u8> {
-    let mut escaped = Vec::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte) {
-            escaped.push(byte);
-        } else {
-            escaped.extend(format!("%{byte:02X}").into_bytes());
-        }
-    }
-    escaped
-}
-
 fn child(nodes: &[Node], first: &[u32; 256], at: u32, byte: u8) -> Option<u32> {
     if at == 0 {
         return Some(first[usize::from(byte)]).filter(|child| *child != NONE);
@@ -290,6 +226,11 @@ fn host_of_url(url: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD_NO_PAD;
+
     use super::*;
 
     fn ends(mask: &Mask, text: &[u8]) -> Vec<(usize, usize)> {
@@ -327,6 +268,7 @@ mod tests {
         let mask = known(&["p\"w<1>&'/ü x"]);
         for text in [
             r#"{"token":"p\"w<1>&'/ü x"}"#,
+            r#"{"token": "p\"w<1>&'/\u00fc x"}"#,
             "https://me:p%22w%3C1%3E%26%27%2F%C3%BC%20x@host/",
             "?p%22w%3C1%3E%26'%2F%C3%BC%20x",
             "?p%22w%3C1%3E%26%27/%C3%BC%20x",
@@ -335,6 +277,41 @@ mod tests {
             "<a b='p&quot;w&lt;1&gt;&amp;&#39;/ü x'>",
         ] {
             assert!(!ends(&mask, text.as_bytes()).is_empty(), "{text}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_recognized_as_shells_print_them() {
+        let scripts = ["set -x; : \"$S\"", "set -x; : \"--key=$S \"", "set -x; T=$S", "set", "export -p"];
+        let of_bash = ["printf %q \"$S\"", "declare -p S", "echo \"${S@Q}\""];
+        let shells = [&["bash"][..], &["dash"], &["busybox", "sh"]];
+        let secrets = [
+            "it's $x \"q\" `b` \\ e!",
+            "'both''ends'",
+            "Grüße, it's\ttab",
+            "Grüße*",
+            "a=~b:~c #d",
+            "esc\x1b\x7fend",
+        ];
+
+        for (shell, secret) in shells.iter().flat_map(|shell| secrets.map(|secret| (shell, secret))) {
+            let mask = known(&[secret]);
+            for script in scripts.iter().chain(of_bash.iter().filter(|_| shell[0] == "bash")) {
+                for locale in ["C", "C.UTF-8"] {
+                    let mut command = Command::new(shell[0]);
+                    command.args(&shell[1..]).args(["-c", script]).env("S", secret).env("LC_ALL", locale);
+                    let output = command.output().unwrap();
+
+                    let printed = [output.stdout, output.stderr].concat();
+                    let shown = String::from_utf8_lossy(&printed);
+                    let own =
+                        Vec::from_iter(shown.lines().filter(|line| line.contains("S=") || line.len() < 99));
+                    assert!(
+                        !ends(&mask, &printed).is_empty(),
+                        "{shell:?} in {locale}: {script}: {secret:?}: {own:?}"
+                    );
+                }
+            }
         }
     }
 

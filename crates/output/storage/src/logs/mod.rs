@@ -20,6 +20,7 @@ mod replay_log;
 mod replica;
 mod scan;
 mod sealed;
+mod secret_forms;
 mod severity;
 mod spool;
 

@@ -20,6 +20,9 @@ pub use stores::is_store;
 pub use times::NewTimes;
 pub use trees::{FileIndex, Tree, TreeWriter, unpack_trees};
 
+/// Begins the names of a checkout's files in the temporary directory. Each job has its own, so no snapshot has them.
+pub const CREDENTIALS_PREFIX: &str = "git-credentials-";
+
 use crate::caches::Limits;
 
 const ZSTD_LEVEL: i32 = 3;

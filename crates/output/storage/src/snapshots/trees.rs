@@ -71,6 +71,10 @@ impl FileIndex {
     }
 }
 
+fn is_credential(path: &Path) -> bool {
+    path.as_os_str().as_bytes().starts_with(super::CREDENTIALS_PREFIX.as_bytes())
+}
+
 /// What an archive can still take.
 #[derive(Clone, Copy)]
 struct Room {
@@ -130,6 +134,7 @@ impl<'a, W: Write> TreeWriter<'a, W> {
             let name = Path::new(tree.name()).join(entry.path);
             let found = stat(entry)?;
             match (digests.remove(entry.path.as_os_str().as_bytes()), &git) {
+                (None, _) if tree == Tree::Temp && is_credential(entry.path) => {}
                 (None, _) => self.append(&name, &found, root.as_fd(), entry)?,
                 (Some(known), _) if known == digest(root.as_fd(), entry)? => {
                     self.first_name(&name, &found, true)?;

@@ -136,7 +136,7 @@ impl ClusterState {
     pub fn verdict(&self, repo: RepoId, commit: &str) -> CommitVerdict {
         let expansions = self.expansions_of_commit(repo, commit);
         let mut results = self.results_of_commit(repo, commit);
-        results.retain(|run| !is_mended_expansion(run, expansions));
+        results.retain(|run| !is_mended_expansion(run, expansions) && !self.is_unapproved_review(run));
         let mut counted = works_of(&results);
         counted.retain(|work| {
             !is_declined_tag(work, expansions, &results)
@@ -206,6 +206,11 @@ impl ClusterState {
     fn unexpanded_deliveries_of(&self, repo: RepoId) -> impl Iterator<Item = &Delivery> {
         let all = self.pending_deliveries.iter().filter_map(move |(id, ())| self.deliveries.get(id));
         all.filter(move |one| one.repo == repo && !one.event.is_trial())
+    }
+
+    /// A review brings no code to check, so whoever may write one must not be able to block a merge with it.
+    fn is_unapproved_review(&self, run: &RunResult) -> bool {
+        run.event.is_review() && (run.is_declined || self.unapproved.contains(&run.id))
     }
 
     fn work_result(&self, work: &Work<'_>) -> WorkResult {

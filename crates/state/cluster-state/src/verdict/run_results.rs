@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::replay::OldRule;
 use domain::{
-    Condition, Event, EventKind, Job, JobForm, JobId, JobResult, Outcome, Repo, RepoId, Run, RunId,
-    RunResult, StatusResult,
+    Capability, Condition, Event, EventKind, Job, JobForm, JobId, JobResult, Outcome, Repo, RepoId, Run,
+    RunId, RunResult, StatusResult,
 };
 
 use super::names::{hash_name, hash_text, status_name};
@@ -98,13 +98,19 @@ impl ClusterState {
                 || run.outcome.is_none()
                     && !self.run_follows(id, OldRule::LateFailures)
                     && self.is_excused_on_ref(id),
-            is_declined: run.event.is_among_many_tags()
+            is_declined: (run.event.is_among_many_tags() || self.is_held_review(id, run))
                 && run.outcome == Some(Outcome::Cancelled)
                 && run.rerun_of.is_none()
                 && !self.approved.contains(&id),
             segment: None,
             jobs: self.job_results(repo, id, run),
         })
+    }
+
+    fn is_held_review(&self, id: RunId, run: &Run) -> bool {
+        self.release.has(Capability::DroppedWorkflows)
+            && run.event.kind.is_review()
+            && self.approval_cause(id).is_some()
     }
 
     /// Returns the ref of the run that an event follows, also if that run was deleted.

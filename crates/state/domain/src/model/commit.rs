@@ -76,6 +76,11 @@ impl EventKind {
         self.builds_pull_request() || matches!(self, Self::Push | Self::PullRequestTarget | Self::MergeGroup)
     }
 
+    #[must_use]
+    pub fn is_review(self) -> bool {
+        matches!(self, Self::PullRequestReview | Self::PullRequestReviewComment)
+    }
+
     /// By these events, workflows may release, deploy, or find out what has changed outside. So nothing that the
     /// cluster remembers stands in for the real thing.
     #[must_use]
@@ -129,7 +134,7 @@ pub struct RunResult {
     pub outcome: Option<Outcome>,
     /// Whether the run is open and already shows its failures.
     pub is_failing: bool,
-    /// Whether the run is for one of many tags, and was cancelled before anybody approved it.
+    /// Whether the run is for a review or for one of many tags, and was cancelled before anybody approved it.
     pub is_declined: bool,
     /// The segment of old runs that the run has moved to.
     pub segment: Option<LogIndex>,

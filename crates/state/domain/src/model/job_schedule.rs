@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NewRun, PersonId, RunId, Schedule, TokenId};
+use crate::{NewRun, PersonId, RunId, Schedule, SinceFormat, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JobSchedule {
@@ -17,6 +17,8 @@ pub struct JobSchedule {
     pub last_run: Option<RunId>,
     /// Why the last time has started no run. Empty if it has.
     pub error: String,
+    /// The token with which it was last changed. None if an earlier release has stored it.
+    pub changed_with: SinceFormat<7, Option<TokenId>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -273,4 +273,6 @@ pub enum Condition {
     Always,
     /// The job never starts. This was already known when the run was created.
     Never,
+    /// The job runs nothing. It makes its run wait for approval, and then succeeds.
+    Approval,
 }

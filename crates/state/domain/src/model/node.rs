@@ -2,14 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::DAY_MILLIS;
 use crate::{BootId, Capacity, Labels, NodeName, Timestamp};
 
 /// Prefix of the label that names a node's zone.
 const ZONE_LABEL_PREFIX: &str = "zone=";
-
-/// History is shortened only after health has warned for this long.
-pub const LASTING_MILLIS: u64 = DAY_MILLIS;
 
 /// A node as the state machine knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -82,13 +78,8 @@ impl Node {
 pub struct DiskPressure {
     /// None once the pressure has ended.
     pub since: Option<Timestamp>,
+    /// When an earlier release has last removed history to make room.
     pub shortened_at: Option<Timestamp>,
-}
-
-impl DiskPressure {
-    /// Returns from when history may be shortened.
-    #[must_use]
-    pub fn deadline(&self) -> Option<Timestamp> {
-        self.since.map(|since| since.plus_millis(LASTING_MILLIS))
-    }
+    /// In how many days the disk will be full, if that is soon.
+    pub days_left: crate::SinceFormat<7, Option<u16>>,
 }

@@ -11,3 +11,10 @@ pub use record::*;
 pub use rules::*;
 pub use stored_list::*;
 pub use stored_record::*;
+
+/// Returns whether the host of a URL means this machine.
+#[must_use]
+pub fn is_loopback_host(host: &str) -> bool {
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+}

@@ -6,9 +6,10 @@ use common::pattern::Dialect;
 use serde::{Deserialize, Serialize};
 
 use super::requirements::{check_count, check_identifier};
-use super::{Expression, Machine, Policy, PolicyError};
+use super::{Expression, Machine, Policy, PolicyError, kinds_of};
 use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
-use crate::{FORKS_LABEL, Labels};
+use crate::planted_bugs::{Rule, is_lifted};
+use crate::{Capability, FORKS_LABEL, Labels, Release};
 
 /// What a label stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,9 +47,10 @@ pub fn group_label(group: &str) -> String {
 }
 
 impl Policy {
-    /// Returns the entry for a label: its own, or else the pattern with the most characters that matches.
+    /// Returns the entry for a label: its own, or else the pattern with the most characters that matches. A pattern
+    /// applies only if its entry names each system, processor and device that the label names.
     #[must_use]
-    pub fn runs_on_target(&self, label: &str) -> Option<&RunsOnTarget> {
+    pub fn runs_on_target(&self, label: &str, release: Release) -> Option<&RunsOnTarget> {
         // Only this label keeps the job of a fork on the machines for forks.
         if label.eq_ignore_ascii_case(FORKS_LABEL) {
             return None;
@@ -69,7 +71,9 @@ impl Policy {
             Dialect::Ref.matches(&pattern, &label.to_ascii_lowercase().replace('/', "\n"))
         };
         let matching = self.runs_on.iter().filter(|(pattern, _)| may_match(pattern) && matches(pattern));
-        let (_, target) = matching.max_by_key(|(pattern, _)| pattern.len())?;
+        let is_strict = release.has(Capability::StrictPatterns) && !is_lifted(Rule::PatternsKeepSystems);
+        let suitable = matching.filter(|(_, target)| !is_strict || target.names_kinds_of(label));
+        let (_, target) = suitable.max_by_key(|(pattern, _)| pattern.len())?;
 
         // A pattern such as `*` must not send the jobs of a listed system to another one.
         self.missing_labels.find(&Labels::from_iter([label])).is_none().then_some(target)
@@ -77,16 +81,17 @@ impl Policy {
 
     /// Replaces each label that has an entry. The labels of an entry are not looked up again.
     #[must_use]
-    pub fn map_labels(&self, asked: &Labels) -> MappedLabels {
+    pub fn map_labels(&self, asked: &Labels, release: Release) -> MappedLabels {
         let mut size = Machine::default();
-        if self.runs_on.is_empty() || asked.iter().all(|label| self.runs_on_target(label).is_none()) {
+        if self.runs_on.is_empty() || asked.iter().all(|label| self.runs_on_target(label, release).is_none())
+        {
             return MappedLabels { labels: asked.clone(), size, mapping: None };
         }
 
         let mut labels = Vec::new();
         let mut pools = BTreeSet::new();
         for label in asked.iter() {
-            let Some(target) = self.runs_on_target(label) else {
+            let Some(target) = self.runs_on_target(label, release) else {
                 labels.push(label);
                 continue;
             };
@@ -136,6 +141,11 @@ impl Policy {
 }
 
 impl RunsOnTarget {
+    fn names_kinds_of(&self, label: &str) -> bool {
+        let own = BTreeSet::from_iter(self.labels.iter().chain(&self.pool).flat_map(|name| kinds_of(name)));
+        own.is_superset(&kinds_of(label))
+    }
+
     #[must_use]
     pub fn size(&self) -> Machine {
         Machine { cpu_millis: self.cpu_millis, memory_mib: self.memory_mib, image: None }

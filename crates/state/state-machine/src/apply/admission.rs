@@ -3,13 +3,16 @@
 //! A job that may not begin is held. Its [`HoldReason`] is not stored, but computed from the rest of the state.
 
 use cluster_state::HoldReason;
-use domain::{JobForm, JobId, JobState};
+use domain::{JobForm, JobId, JobState, Outcome};
 
 use super::ApplyContext;
 
 impl ApplyContext<'_> {
     /// Moves a ready job to `Queued`, or a ready group to `Open`, unless there is a reason to hold it.
     pub(super) fn admit(&mut self, id: JobId) {
+        if self.state.only_asks_for_approval(id.run) {
+            return self.pass_if_approved(id);
+        }
         if self.end_if_it_must_not_run(id) {
             return;
         }
@@ -38,6 +41,14 @@ impl ApplyContext<'_> {
             Some(HoldReason::Review) => self.ask_for_review(id),
             Some(_) => {}
             None => self.end_review(id),
+        }
+    }
+
+    fn pass_if_approved(&mut self, id: JobId) {
+        let is_held = self.state.hold_reason(id).is_some();
+        let next_state = if is_held { JobState::Held } else { JobState::Finished(Outcome::Succeeded) };
+        if self.state.jobs.get(&id).is_some_and(|job| job.state != next_state && job.outcome().is_none()) {
+            self.move_job(id, next_state);
         }
     }
 

@@ -51,8 +51,8 @@ impl ApplyCommand for DeleteRun {
     }
 }
 
-/// Deletes the logs of a run or of one of its jobs, with their annotations, summaries, failed tests and contacted hosts.
-/// Refused while one of them is being written.
+/// Deletes the logs of a run or of one of its jobs, also in its reruns, with their annotations, summaries, failed tests
+/// and contacted hosts. Refused while one of them is being written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteLogs {
     pub run: RunId,
@@ -138,8 +138,11 @@ pub fn logs_deleted_by(state: &ClusterState, command: &DeleteLogs) -> Result<Vec
     }
     let is_within =
         |id: &AttemptId, group: u16| state.job_and_enclosing_groups(id.job).any(|one| one.index == group);
-    let own =
+    let mut own =
         Vec::from_iter(state.attempts_of_run(run).filter(|id| job.is_none_or(|job| is_within(id, job))));
+    if state.release.has(domain::Capability::WholeLogDeletion) {
+        own.extend(attempts_in_other_runs(state, command));
+    }
     let mut all = with_reused_copies(state, run, &own);
     let side_runs = Vec::from_iter(state.side_runs_of(|job| all.iter().any(|id| id.job == job)));
     all.extend(side_runs.into_iter().flat_map(|run| state.attempts_of_run(run)));
@@ -147,6 +150,19 @@ pub fn logs_deleted_by(state: &ClusterState, command: &DeleteLogs) -> Result<Vec
         Some(id) => Err(wrong_state(format!("job {}", id.job), "running", "deleting its log")),
         None => Ok(all),
     }
+}
+
+/// A rerun prints what the first run has printed. Its jobs may have other indices, but they keep their keys.
+fn attempts_in_other_runs(state: &ClusterState, command: &DeleteLogs) -> Vec<AttemptId> {
+    let key_of = |id: JobId| state.jobs.get(&id).map(|job| &job.key);
+    let wanted = command.job.map(|index| key_of(JobId { run: command.run, index }));
+    let is_wanted = |id: &AttemptId| {
+        wanted.is_none_or(|wanted| state.job_and_enclosing_groups(id.job).any(|one| key_of(one) == wanted))
+    };
+
+    let others =
+        state.run_family(command.run).into_iter().map(|(run, _)| run).filter(|run| *run != command.run);
+    others.flat_map(|run| state.attempts_of_run(run)).filter(is_wanted).collect()
 }
 
 fn check_finished(state: &ClusterState, id: RunId, wanted: &str) -> Result<(), Refusal> {

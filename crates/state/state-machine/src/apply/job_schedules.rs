@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    JobSchedule, NewRun, Refusal, Reply, Right, RunId, Schedule, ScheduleOwner, ScheduledJob, Subject,
-    Timestamp, check_identifier, invalid, not_found,
+    Capability, JobSchedule, NewRun, Refusal, Reply, Right, RunId, Schedule, ScheduleOwner, ScheduledJob,
+    Subject, Timestamp, Token, TokenId, check_identifier, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -45,17 +45,33 @@ impl ApplyCommand for PutJobSchedule {
         // A time that has come is not lost if only the job changes.
         let same_times = old.map(|old| &old.times).filter(|old| old.cron == cron && old.zone == zone);
         let last = same_times.map_or(state.now, |old| old.last);
-        let person = state.tokens.get(&token).and_then(domain::Token::person);
+        let person = state.tokens.get(&token).and_then(Token::person);
         let schedule = JobSchedule {
             times: Schedule { path: String::new(), cron, zone, last },
             job,
             owner: person.map_or(ScheduleOwner::Token(token), ScheduleOwner::Person),
             last_run: old.and_then(|old| old.last_run),
             error: String::new(),
+            changed_with: state.release.has(Capability::SchedulesEndWithTokens).then_some(token).into(),
         };
         state.job_schedules.insert(name, schedule);
         context.effects.push(Effect::WakeClock);
         Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Removes a token that may have leaked. The schedules that it may have made stop until somebody takes them over.
+    pub(super) fn revoke_token(&mut self, id: TokenId) {
+        let token = self.state.tokens.get(&id).filter(|token| !token.is_sign_in());
+        let person = token.and_then(Token::person).filter(|_| self.has(Capability::SchedulesEndWithTokens));
+        for (name, schedule) in self.state.job_schedules.clone().iter() {
+            let is_of_holder = person.is_some_and(|person| schedule.owner == ScheduleOwner::Person(person));
+            if is_of_holder && schedule.changed_with.is_none_or(|token| token == id) {
+                self.state.job_schedules.update(name, |schedule| schedule.owner = ScheduleOwner::Token(id));
+            }
+        }
+        self.state.remove_token(id);
     }
 }
 

@@ -386,6 +386,11 @@ impl ApplyContext<'_> {
         }
         self.keep_policies(&facts.name, policies);
         self.keep_network_lists(id, &before_rename);
+
+        let is_renamed = before_rename.repos.get(&id).is_some_and(|repo| repo.name != facts.name);
+        if is_renamed && self.has(Capability::StatusesFollowRenames) {
+            self.retry_with_new_credentials(id);
+        }
     }
 
     fn replace_access(&mut self, id: RepoId, access: &ForgeAccess) {

@@ -71,7 +71,7 @@ impl ApplyCommand for RevokeOwnToken {
         if !is_own || !asking.is_unlimited() && context.token != Some(self.id) {
             return Err(not_found("token", self.id));
         }
-        context.state.remove_token(self.id);
+        context.revoke_token(self.id);
         Ok(Reply::Done)
     }
 }

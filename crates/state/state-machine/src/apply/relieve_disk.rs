@@ -1,5 +1,6 @@
 //! The steps by which a peer makes its copies fit on its disk (docs/adr/0076).
 
+use domain::limits::DAY_MILLIS;
 use domain::{CacheId, NodeId, Reply, not_found, wrong_state};
 use serde::{Deserialize, Serialize};
 
@@ -17,9 +18,11 @@ pub struct RelieveDisk {
 pub enum ReliefStep {
     Warn,
     EvictCaches(Vec<CacheId>),
-    /// Refused unless the warning has stood for a day.
+    /// Only earlier releases propose this. Refused unless the warning has stood for a day.
     ShortenHistory(ExpireHistory),
     End,
+    /// See [`domain::DiskPressure::days_left`].
+    Forecast(Option<u16>),
 }
 
 impl ApplyCommand for RelieveDisk {
@@ -37,7 +40,8 @@ impl ApplyCommand for RelieveDisk {
             ReliefStep::Warn => pressure.since = pressure.since.or(Some(now)),
             ReliefStep::EvictCaches(caches) => caches.iter().for_each(|id| context.remove_cache(id)),
             ReliefStep::ShortenHistory(removal) => {
-                if !context.state.has_lasting_pressure(self.node, now) {
+                let deadline = pressure.since.map(|since| since.plus_millis(DAY_MILLIS));
+                if !deadline.is_some_and(|deadline| context.state.has_passed(deadline, now)) {
                     let node = format!("node {}", self.node);
                     return Err(wrong_state(node, "not under lasting pressure", "shortening history"));
                 }
@@ -45,6 +49,7 @@ impl ApplyCommand for RelieveDisk {
                 pressure.shortened_at = Some(now);
             }
             ReliefStep::End => pressure.since = None,
+            ReliefStep::Forecast(days) => *pressure.days_left = *days,
         }
         context.state.disk_pressure.insert(self.node, pressure);
         Ok(Reply::Done)

@@ -109,7 +109,7 @@ impl ApplyContext<'_> {
     pub(super) fn create_run(&mut self, new: &NewRun, origin: RunOrigin<'_>) {
         let id = new.id;
         let has_jobs = !new.jobs.is_empty();
-        let needs_approval = has_jobs && self.needs_approval(&origin);
+        let needs_approval = has_jobs && self.needs_approval(new, &origin);
 
         let run = self.new_run_record(new, &origin);
         self.state.put_run(id, run);
@@ -152,7 +152,7 @@ impl ApplyContext<'_> {
     }
 
     /// Returns whether a person must approve the new run before any of its jobs begins.
-    fn needs_approval(&self, origin: &RunOrigin<'_>) -> bool {
+    fn needs_approval(&self, new: &NewRun, origin: &RunOrigin<'_>) -> bool {
         // A rerun counts as approved, because a person asked for it.
         if origin.rerun_of.is_some() {
             return false;
@@ -160,6 +160,7 @@ impl ApplyContext<'_> {
 
         let repo = origin.repo.and_then(|id| self.state.repos.get(&id));
         origin.event.approval_cause(repo.is_some_and(|repo| APPROVE_FORKS.get(repo))).is_some()
+            || new.jobs.iter().any(|job| job.condition == domain::Condition::Approval)
     }
 
     fn new_run_record(&self, new: &NewRun, origin: &RunOrigin<'_>) -> Run {

@@ -105,7 +105,7 @@ impl ApplyCommand for RevokeToken {
         if lasting(token) && context.state.tokens_of(None).filter(|(_, token)| lasting(token)).count() == 1 {
             return Err(wrong_state(format!("token {id}"), "the last admin token", "revoking it"));
         }
-        context.state.remove_token(id);
+        context.revoke_token(id);
         Ok(Reply::Done)
     }
 }

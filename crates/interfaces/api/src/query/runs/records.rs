@@ -99,6 +99,10 @@ impl RunQueries {
         self.state.is_rejected_run(id)
     }
 
+    pub fn approval_cause(&self, id: RunId) -> Option<domain::ApprovalCause> {
+        self.state.approval_cause(id)
+    }
+
     pub fn is_rejected_job(&self, id: JobId) -> bool {
         self.state.is_rejected_job(id)
     }

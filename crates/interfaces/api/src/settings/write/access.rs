@@ -50,7 +50,7 @@ impl Writer<'_> {
 
     pub(super) async fn put_role(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
         let role = role_of(key)?;
-        let dto::PutRole { repos, ad_hoc } = to_request(values)?;
+        let dto::PutRole { repos, ad_hoc, .. } = to_request(values)?;
         let Some(principal) = self.find_principal(key, "", key.name_in("roles").unwrap_or_default()) else {
             return Ok(());
         };

@@ -364,6 +364,11 @@ impl<'a> Reader<'a> {
             self.state.influences_on(self.own_attempt).iter().map(|one| influence_notice(one, event)),
         );
         notices.extend(inputs.network.warning());
+        if let Some(mapping) = &*self.job.mapping {
+            let [asked, given] =
+                [&mapping.asked, &self.job.labels].map(|all| Vec::from_iter(all.iter()).join(", "));
+            notices.push(format!("labels: the queue's policy maps [{asked}] to [{given}]"));
+        }
 
         let is_denied = matches!(inputs.containers.docker, Some(DockerAccess::Denied(_)));
         if is_denied && self.repo().is_some_and(|repo| DOCKER.get(repo)) {

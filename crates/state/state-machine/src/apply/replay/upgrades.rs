@@ -54,6 +54,12 @@ pub(in crate::apply) fn upgrade(context: &mut ApplyContext<'_>, to: Release) {
         mark_hidden_work(state);
         end_warm_ups_of_whole_jobs(context);
     }
+    if gains(Capability::StrictPatterns) && !before.policy().runs_on.is_empty() {
+        let changed = context.state.map_waiting_jobs();
+        context.state.recount_scopes();
+        changed.into_iter().for_each(|job| context.queue_waiting_statuses(job));
+        context.end_queued_with_missing_labels();
+    }
 
     if gains(Capability::MachineTrust) {
         // Earlier releases have trusted every pool.
