@@ -57,7 +57,7 @@ fn parts(
 ) -> ActorDependencies {
     let statuses = notify::Settings {
         base_url: "https://ci.example.com".to_owned(),
-        http_port: 7070,
+        http_port: None,
         mailer: None,
         timeout: patience,
         vault: vault.clone(),

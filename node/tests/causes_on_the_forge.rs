@@ -18,7 +18,7 @@ const FAILS: &str = r#"echo "sum.c:1:25: error: missing_total undeclared hunter2
 
 /// Opens pull request 1, or pushes to it. Returns the commit.
 fn propose(world: &OnGitHub, action: &str, script: &str) -> String {
-    world.git.commit("deploy.sh", "true").unwrap();
+    std::fs::write(world.git.repo().join("deploy.sh"), "true").unwrap();
     let commit = world.git.commit("build.sh", script).unwrap();
     fixtures::git(&world.git.repo(), &["update-ref", "refs/pull/1/head", &commit]).unwrap();
     let request = PullRequest {
@@ -155,6 +155,10 @@ async fn check_ends_despite_a_rename_and_the_check_of_another_app() {
         .wait_for_check_run(|check| check.name.ends_with("build") && check.title.contains("absent"))
         .unwrap();
 
+    world
+        .forge
+        .change_repo(world.id, |repo| repo.clone_url = repo.clone_url.replace("/app", "/shop"))
+        .unwrap();
     world.forge.rename_repo(world.id, "acme/shop").unwrap();
     assert_eq!(world.troupe("queue map absent linux").await.code, 0);
     world

@@ -208,8 +208,8 @@ async fn pull_request_that_hides_a_workflow_is_red() {
     let cases: [(&dyn Fn(), &str); 4] = [
         (&|| add(".gitea/workflows/greet.yml"), "failure"),
         (&link, "failure"),
-        (&|| add(".troupe/workflows/ci.yml"), "success"),
-        (&|| std::fs::remove_file(&file).unwrap(), "success"),
+        (&|| add(".troupe/workflows/ci.yml"), "pending"),
+        (&|| std::fs::remove_file(&file).unwrap(), "pending"),
     ];
 
     for (number, (change, state)) in (7..).zip(cases) {

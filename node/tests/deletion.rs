@@ -57,7 +57,6 @@ async fn log_and_artifact_are_deleted_with_their_excerpts_and_reused_copies() {
 
     let deleted = project.troupe(&["run", "delete", &format!("{rerun}/leaks"), "--logs"]).await;
     assert_eq!(deleted.text(), "deleted 2 logs\n", "{}", deleted.stderr);
-    assert_has(&deleted.stderr, &["ran in #1 have logs of their own"]);
     for run in [&first, &rerun] {
         assert_eq!(leaks(&project, run).await, ["artifact"]);
     }

@@ -106,7 +106,7 @@ async fn reuse_and_rootless_docker_stay_off() {
 
     team.set("repo add team/demo --reuse-setup false --rootless-docker off").await;
     team.set("repo add team/demo --job-statuses true").await;
-    team.register("team/demo", json!({ "clone_url": team.url("team/moved") })).await;
+    team.register("team/demo", json!({ "clone_url": team.url("team/moved"), "replace": true })).await;
     assert_eq!(both("team/demo").await, json!([false, "off"]), "another URL must not turn them on again");
 
     team.register("team/plain", json!({ "docker": false })).await;

@@ -4,6 +4,7 @@ use crate::github_support::{FILE, OnGitHub};
 use crate::project_support::assert_has;
 
 const WORKFLOW: &str = r#"on: push
+permissions: { contents: read, actions: read }
 env: { TOKEN: '${{ github.token }}' }
 jobs:
   ask:

@@ -63,7 +63,8 @@ async fn secrets_are_never_stored_in_plain_text_or_shown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn omitted_credentials_are_kept_but_never_for_another_server() {
     let node = Alone::start().await;
-    let seen = async |body: Value| {
+    let seen = async |mut body: Value| {
+        body["replace"] = true.into();
         let (status, answer) = node.put("/v1/repos/app", body).await;
         if !status.is_success() {
             return (status, answer["field"].clone(), Value::Null);

@@ -41,7 +41,7 @@ async fn failed_poll_is_named_until_its_repository_is_corrected_or_removed() {
     server.commit("README", "").unwrap();
     let wrong_url = format!("{}-missing", server.url());
     let put = async |name: &str, url: &str| {
-        let body = json!({ "clone_url": url, "webhook_secret": SECRET, "poll_seconds": 5 });
+        let body = json!({ "clone_url": url, "webhook_secret": SECRET, "poll_seconds": 5, "replace": true });
         let (status, answer) = node.put(&format!("/v1/repos/{name}"), body).await;
         assert!(status.is_success(), "{answer}");
     };

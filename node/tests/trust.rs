@@ -256,8 +256,7 @@ async fn another_source_has_neither_the_mirror_nor_the_caches_nor_the_runs() {
         "on: push\njobs: {{a: {{runs-on: linux, steps: [{{uses: actions/checkout@v4, with: {{ref: '{old}'}}}}]}}}}"
     ))
     .unwrap();
-    let said = team.set(&format!("repo add team/demo {} --anonymous", other.url())).await;
-    assert!(said.contains("leads to another repository"), "{said}");
+    team.set(&format!("repo add team/demo {} --anonymous --replace", other.url())).await;
     assert_eq!(team.node.get("/v1/repos/team/demo/caches").await.1["items"], json!([]));
     let rerun = team.cli(&format!("run rerun {}", run["id"].as_str().unwrap())).await;
     assert!(rerun.stderr.contains("replaced by another source"), "{}", rerun.stderr);

@@ -337,7 +337,7 @@ async fn token_that_cannot_push_reads_no_secret_and_ends_with_its_repository() {
     enter_and_release(&team, &admin, &job, "true").await;
     until_job(&team, 1, 0, "finished").await;
 
-    team.set("repo remove team/demo").await;
+    team.set("repo remove team/demo --yes").await;
     team.register("team/demo", json!({})).await;
     assert_eq!(as_holder(&team, &admin, "variable list team/demo").await.code, 3);
     team.node.stop().await;

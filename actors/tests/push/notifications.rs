@@ -44,7 +44,7 @@ impl World {
         let of_mail =
             MailSettings { url: mail.url(), from: "ci@example.com".to_owned(), ..Default::default() };
         let settings = Settings {
-            http_port: 7070,
+            http_port: None,
             base_url: "https://ci.example.com".to_owned(),
             vault: Vault::read(&dir.path().join("key")).unwrap(),
             mailer: Some(Mailer::new(&of_mail).unwrap()),

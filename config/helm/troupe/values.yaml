@@ -18,6 +18,8 @@ peers:
   storageClass: ""
   # The text of troupe.toml. The chart overrides names, addresses, slots and the paths of keys.
   config: ""
+  # More names for the peers' own certificate, such as that of a load balancer. It always has the Service's.
+  otherNames: []
   # A Secret to mount at /etc/troupe/files, for settings such as github_app.key_file.
   filesSecret: ""
   env: []

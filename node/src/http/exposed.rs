@@ -18,7 +18,7 @@ const FEEDS: [&str; 2] = ["badges", "cctray.xml"];
 
 /// Answers like [`super::route`], or tells the client to use HTTPS. `target` is the path and query as they were sent.
 pub(super) async fn route(api: &Arc<Api>, mut request: Request, target: &str, peer: IpAddr) -> Response {
-    if let Some(response) = turn_away(&mut request, target, peer) {
+    if let Some(response) = turn_away(api, &mut request, target, peer) {
         return response;
     }
 
@@ -32,17 +32,20 @@ fn is_webhook(target: &str) -> bool {
     target.contains("/v1/hooks/") || target.ends_with("/webhook")
 }
 
-fn turn_away(request: &mut Request, target: &str, peer: IpAddr) -> Option<Response> {
+fn turn_away(api: &Api, request: &mut Request, target: &str, peer: IpAddr) -> Option<Response> {
     if CREDENTIAL_HEADERS.iter().any(|name| request.headers.contains_key(*name)) {
         return Some(refusal(peer));
     }
 
-    request.headers.remove(header::COOKIE);
     let is_feed = request.segments.first().is_some_and(|root| FEEDS.contains(&root.as_str()));
     if is_feed || !web::serves(request) {
+        request.headers.remove(header::COOKIE);
         return None;
     }
-    Some(redirect(request, target).unwrap_or_else(|| refusal(peer)))
+
+    let response =
+        redirect(request, target, api.http.listen.ends_with(":80")).unwrap_or_else(|| refusal(peer));
+    Some(web::forget_exposed_session(api, request, response))
 }
 
 /// Lets the command line learn from a probe that it must not send its token.
@@ -61,14 +64,16 @@ fn refusal(peer: IpAddr) -> Response {
 }
 
 /// Sends a browser to the same port with HTTPS. Behind a proxy, that would be a loop or another server.
-fn redirect(request: &Request, target: &str) -> Option<Response> {
+fn redirect(request: &Request, target: &str, is_on_port_80: bool) -> Option<Response> {
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
     let is_direct = !PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
-    let url = Url::parse(&format!("https://{}{target}", request.header("host")?)).ok()?;
-    if !is_read || !is_direct || url.port().is_none() {
+    if !is_read || !is_direct {
         return None;
     }
 
+    let mut url = Url::parse(&format!("https://{}{target}", request.header("host")?)).ok()?;
+    let port = url.port().or(is_on_port_80.then_some(80))?;
+    url.set_port(Some(port)).ok()?;
     let mut response = StatusCode::TEMPORARY_REDIRECT.into_response();
     response.headers_mut().insert(header::LOCATION, HeaderValue::from_str(url.as_str()).ok()?);
     Some(response)

@@ -173,13 +173,9 @@ impl Server {
         let base_url = config.http.base_url(&advertised);
         let exporter = trace_destination
             .map(|to| TraceExporter::new(to, store.clone(), base_url.clone(), board.clone()));
-        let notify = notify::Settings {
-            base_url,
-            http_port: http_addr.port(),
-            vault: vault.clone(),
-            mailer,
-            ..Default::default()
-        };
+        let http_port = config.http.proxies.is_empty().then_some(http_addr.port());
+        let notify =
+            notify::Settings { base_url, http_port, vault: vault.clone(), mailer, ..Default::default() };
         let access = PeerAccess {
             store: store.clone(),
             cluster_addr,

@@ -71,5 +71,5 @@ async fn https_needs_the_certificate_authority_and_errors_say_so() {
         assert_has(&(done.text() + &done.stderr), &[words]);
         assert_eq!(done.code, code, "{scheme} {ca}");
     }
-    assert_has(&node.troupe("http://", "", &["nodes"]).await.stderr, &["https://"]);
+    assert_eq!(node.troupe("http://", "", &["nodes"]).await.code, 0, "loopback needs no encryption");
 }

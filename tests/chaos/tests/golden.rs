@@ -333,8 +333,7 @@ async fn goes_on(cluster: &Cluster, project: &Project) {
     let statuses = json!({ "forge": "gitlab", "api_url": api_url, "token": FORGE_TOKEN });
     let open = Client::of(&cluster.nodes[0]).all("/v1/runs", "&outcome=open").await.unwrap();
     for (repo, statuses) in [("demo", statuses), ("away", Value::Null)] {
-        let repository =
-            json!({ "clone_url": project.git.url(), "token": golden::TOKEN, "statuses": statuses });
+        let repository = json!({ "clone_url": project.git.url(), "token": golden::TOKEN, "statuses": statuses, "replace": true });
         change(cluster, Method::PUT, &format!("/v1/repos/{repo}"), repository).await;
     }
     for run in &open {

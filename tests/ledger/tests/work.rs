@@ -224,7 +224,9 @@ impl Year {
             self.ledger.deleted_runs.insert(self.ledger.entries.runs[&run]);
         } else {
             self.cluster.apply(state_machine::DeleteLogs { run, job: None });
-            self.ledger.deleted_logs.insert(run);
+            let first = self.ledger.entries.runs[&run];
+            let family = self.ledger.entries.runs.iter().filter(|(_, of)| **of == first);
+            self.ledger.deleted_logs.extend(family.map(|(id, _)| *id));
         }
     }
 }

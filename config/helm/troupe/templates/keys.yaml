@@ -16,10 +16,12 @@ data: {{ toJson $old.data }}
 {{- else }}
 {{- /* Troupe reads keys as PKCS #8, which Helm writes only for Ed25519. */}}
 {{- $ca := genCAWithKey "Troupe cluster CA" 3650 (genPrivateKey "ed25519") }}
+{{- /* The token ends with a part of the CA's fingerprint, so that the command line trusts the cluster. */}}
+{{- $mark := regexReplaceAll "-----.*-----|\\s" $ca.Cert "" | b64dec | sha256sum | trunc 32 }}
 data:
   ca.pem: {{ b64enc $ca.Cert }}
   ca-key.pem: {{ b64enc $ca.Key }}
   secrets.key: {{ randBytes 32 | b64enc }}
-  admin-token: {{ randBytes 32 | sha256sum | printf "troupe_%s" | b64enc }}
+  admin-token: {{ printf "troupe_%s%s" (randBytes 32 | sha256sum | trunc 32) $mark | b64enc }}
 {{- end }}
 {{- end }}

@@ -130,7 +130,7 @@ spec:
             # A node registers only once its executor answers. Without slots, this one runs nothing.
             - { name: TROUPE_RUNNER__EXECUTOR, value: fake }
             - { name: TROUPE_HTTP__ADVERTISE, value: "$(TROUPE_NODE__NAME).{{ $domain }}:7070" }
-            - { name: TROUPE_HTTP__OTHER_NAMES, value: {{ printf "%s.%s" $name $domain | list | toJson | quote }} }
+            - { name: TROUPE_HTTP__OTHER_NAMES, value: {{ printf "%s.%s" $name $domain | append ($peers.otherNames | default list) | toJson | quote }} }
             - { name: TROUPE_CLUSTER__LISTEN, value: "0.0.0.0:7071" }
             - { name: TROUPE_CLUSTER__ADVERTISE, value: "$(TROUPE_NODE__NAME).{{ $domain }}:7071" }
             - { name: TROUPE_CLUSTER__SEEDS, value: {{ toJson $seeds | quote }} }

@@ -198,7 +198,10 @@ impl Watcher {
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
             let is_cut_off = self.is_cut_off(&state, id);
             let patience = if is_cut_off { self.pace.tick() } else { self.pace.grace() };
+            let began = now();
             let checked = self.check_repo(forge_id, id, patience).await;
+            // A failure during a check may have a cause that the check has missed. The check's own failure has not.
+            let covers_until = checked.is_ok().then_some(began);
             // A repository that the forge no longer shows says so on its page, and is no fault of the cluster.
             let is_shown = self.connector.state().repo_status(id).link.is_some_and(|link| !link.is_missing);
             if let Some(repo) = state.repos.get(&id).filter(|_| is_shown) {
@@ -229,7 +232,7 @@ impl Watcher {
                     }
                 }
             };
-            self.checked.insert(id, (now(), Instant::now() + delay));
+            self.checked.insert(id, (covers_until.unwrap_or_else(now), Instant::now() + delay));
         }
     }
 

@@ -10,12 +10,12 @@ use schemars::schema_for;
 #[test]
 fn every_field_of_a_request_is_described() {
     let requests = [
-        (&REPO, schema_for!(dto::PutRepo), "renamed statuses"),
+        (&REPO, schema_for!(dto::PutRepo), "renamed replace statuses"),
         (&CONNECTION, schema_for!(dto::PutConnection), "manifest_code"),
         (&ENVIRONMENT, schema_for!(dto::PutEnvironment), ""),
         (&NOTIFICATION, schema_for!(dto::PutRule), ""),
         (&POOL, schema_for!(dto::PoolSettingsView), ""),
-        (&ROLE, schema_for!(dto::PutRole), ""),
+        (&ROLE, schema_for!(dto::PutRole), "add"),
         (&REPO_SECRET, schema_for!(dto::SecretLimitsView), ""),
         (&WORKFLOW_POLICY, schema_for!(dto::WorkflowLimits), ""),
         (

@@ -19,7 +19,7 @@ pub enum Failure {
     Problem(#[from] api_model::Problem),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
     Unreachable { tried: String, tls_errors: Vec<rustls::Error> },
-    #[error("invalid address {addr:?}: {source}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
+    #[error("invalid address {addr:?}: {source}; use HOST:PORT or a URL (--addr, TROUPE_ADDR)")]
     InvalidAddress { addr: String, source: Cause },
     #[error("{name} is running, but not with this data directory; check --config, or stop that node first")]
     NodeStillRunning { name: String },

@@ -57,7 +57,7 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
     let mut earlier_mark = None;
     if let Some(before) = options.saved_login()? {
         earlier = before.client(options.ca).ok();
-        ca_cert = ca_cert.or(before.ca_cert);
+        ca_cert = ca_cert.or(before.ca_cert.filter(|_| ca_mark.is_none()));
         ca_mark = ca_mark.or(before.ca_mark);
         earlier_mark = CaMark::in_token(&before.token);
         if addrs.is_empty() {

@@ -14,11 +14,17 @@ pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Res
         None => String::new(),
     };
     let link = client.get(&CreateSignInLink {}).await?;
-    let url = format!("{}{}{next}", client.addr(), link.path);
+    let is_local = is_loopback(client.addr());
+    let encrypted = link.url.starts_with("https://").then(|| format!("{}{next}", link.url));
+    // A node takes plain HTTP from its own machine at any address, but the browser may be elsewhere.
+    let is_exposed = !is_local && client.addr().starts_with("http://");
+    let url = encrypted.clone().filter(|_| is_exposed);
+    let url = url.unwrap_or_else(|| format!("{}{}{next}", client.addr(), link.path));
+
     output::print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
     if !json {
-        if is_loopback(client.addr()) && link.url.starts_with("https://") {
-            output::notice(&format!("from another machine, open {}{next}", link.url));
+        if let Some(url) = encrypted.filter(|_| is_local) {
+            output::notice(&format!("from another machine, open {url}"));
         }
         let expires = times::relative(Some(link.expires_at));
         output::notice(&format!("the link signs in once, with your token's right, and expires {expires}"));

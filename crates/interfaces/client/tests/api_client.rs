@@ -9,7 +9,8 @@ fn an_address_needs_no_scheme_and_is_checked_before_it_is_asked() {
         let addrs: Vec<_> = addrs.iter().map(|addr| (*addr).to_owned()).collect();
         Client::new(&addrs, "token").map(|client| client.addrs().to_vec())
     };
-    assert_eq!(client(&["a:7070", " https://b/x/ "]).unwrap(), ["http://a:7070", "https://b/x"]);
+    assert_eq!(client(&["a:7070", " https://b/x/ "]).unwrap(), ["https://a:7070", "https://b/x"]);
+    assert_eq!(client(&["localhost:7070", "[::1]:1"]).unwrap(), ["http://localhost:7070", "http://[::1]:1"]);
     assert_eq!(client(&[""]).unwrap(), ["http://127.0.0.1:7070"]);
     for bad in ["ftp://a", "http://", "http://a:99999", "a b", "http://a/?x=1"] {
         assert!(matches!(client(&[bad]), Err(Failure::InvalidAddress { .. })), "{bad}");

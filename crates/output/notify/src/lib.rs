@@ -68,8 +68,8 @@ pub type DeliveredAddresses = BTreeSet<String>;
 pub struct Settings {
     /// The URL at which people reach the cluster, without a `/` at the end.
     pub base_url: String,
-    /// The port of `http.listen`, which takes both HTTP and HTTPS.
-    pub http_port: u16,
+    /// The port of `http.listen`, which takes both HTTP and HTTPS. None if the operator has named a proxy.
+    pub http_port: Option<u16>,
     pub vault: Vault,
     pub mailer: Option<Mailer>,
     /// Time limit for one request or mail.
@@ -80,7 +80,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             base_url: "http://127.0.0.1:7070".to_owned(),
-            http_port: 7070,
+            http_port: None,
             vault: Vault::default(),
             mailer: None,
             timeout: Duration::from_secs(15),
@@ -98,17 +98,20 @@ impl Settings {
         Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
     }
 
-    /// Returns `base_url` for requests that carry a credential: with HTTPS, if it names a node's own port on a network.
-    /// `base_url` itself stays plain there, because forges and clouds do not trust the cluster's CA.
+    /// Returns `base_url` for requests that carry a credential: with HTTPS, if it leads over a network straight to a
+    /// node. `base_url` itself stays plain there, because forges and clouds do not trust the cluster's CA.
     #[must_use]
     pub fn encrypted_url(&self) -> String {
-        let is_exposed = |url: Url| {
-            url.port() == Some(self.http_port) && !url.host_str().is_some_and(domain::is_loopback_host)
-        };
-        match self.base_url.strip_prefix("http://") {
-            Some(rest) if Url::parse(&self.base_url).is_ok_and(is_exposed) => format!("https://{rest}"),
-            _ => self.base_url.clone(),
-        }
+        self.with_https().unwrap_or_else(|| self.base_url.clone())
+    }
+
+    fn with_https(&self) -> Option<String> {
+        let own_port = self.http_port?;
+        let url = Url::parse(&self.base_url).ok().filter(|url| url.scheme() == "http")?;
+        let host = url.host_str().filter(|host| !domain::is_loopback_host(host))?;
+        // Another program on port 80 is a proxy on the node's own machine.
+        let port = url.port().or((own_port == 80).then_some(80))?;
+        Some(format!("https://{host}:{port}{}", url.path().trim_end_matches('/')))
     }
 
     /// Validates a webhook's URL and secret, and encrypts both for the notification rule named `rule`.

@@ -19,7 +19,7 @@ fn file(text: &str) -> Result<NamedTempFile> {
 fn settings(mail: Option<MailSettings>) -> Result<Settings> {
     Ok(Settings {
         base_url: "https://ci.example.com".to_owned(),
-        http_port: 7070,
+        http_port: None,
         vault: Vault::read(file(&"ab".repeat(32))?.path())?,
         mailer: mail.as_ref().map(Mailer::new).transpose()?,
         timeout: Duration::from_secs(60),
@@ -235,4 +235,20 @@ async fn chat_services_get_their_own_formats_and_users_text_stays_text() -> Resu
         );
     }
     Ok(())
+}
+
+#[test]
+fn credentials_go_over_https_unless_the_url_is_local_or_that_of_a_proxy() {
+    for (base_url, http_port, expected) in [
+        ("http://10.0.0.1:7070", Some(7070), "https://10.0.0.1:7070"),
+        ("http://[fd00::1]:8080/ci", Some(7070), "https://[fd00::1]:8080/ci"),
+        ("http://ci", Some(80), "https://ci:80"),
+        ("http://ci", Some(7070), "http://ci"),
+        ("http://proxy:7070", None, "http://proxy:7070"),
+        ("http://127.0.0.1:7070", Some(7070), "http://127.0.0.1:7070"),
+        ("https://ci", Some(7070), "https://ci"),
+    ] {
+        let settings = Settings { base_url: base_url.to_owned(), http_port, ..Settings::default() };
+        assert_eq!(settings.encrypted_url(), expected);
+    }
 }

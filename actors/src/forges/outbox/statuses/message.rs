@@ -73,7 +73,7 @@ pub(super) struct Check {
     /// Markdown that begins with the description.
     pub(super) summary: String,
     pub(super) annotations: Vec<Annotation>,
-    /// Set after a run was removed, whose own check may quote its log.
+    /// Set after a run or a log was removed, which an older check may quote.
     pub(super) clears_older: bool,
 }
 
@@ -170,10 +170,16 @@ pub(super) fn build_combined(state: &ClusterState, repo: RepoId, commit: &str) -
         context: COMBINED_STATUS.to_owned(),
         description,
         page,
-        // A rerun makes a new check, and the old one could not be cleared when its log is deleted.
+        // The checks of the run and its jobs have the excerpts.
         deciding: None,
     };
-    add_destination(state, repo, commit, content, None)
+    let mut message = add_destination(state, repo, commit, content, None)?;
+
+    let has_deletion = verdict.works.iter().filter_map(|work| work.run).any(|run| {
+        run.is_gone || state.attempts_of_run(run.id).any(|attempt| state.deleted_logs.contains(&attempt))
+    });
+    message.checks.iter_mut().for_each(|check| check.clears_older = has_deletion);
+    Some(message)
 }
 
 /// Makes a message of a status. If the repository reports checks, the message updates the check of `subject`.

@@ -25,6 +25,7 @@ use api_model::operations::probes::Health;
 use api_model::{Code, KEEP_HEADER, KEEP_PROTECTIONS, NEEDS_HTTPS_HEADER, Operation, Problem};
 pub use reply::Reply;
 pub use request::ApiRequest;
+use trust::Marks;
 
 const DEFAULT_ADDR: &str = "127.0.0.1:7070";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +47,7 @@ pub struct Client {
     addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
     ca: Option<Arc<Path>>,
-    mark: Option<CaMark>,
+    marks: Marks,
     /// The plain addresses on other machines that have agreed to take a token.
     plain_addrs: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -54,7 +55,7 @@ pub struct Client {
 fn build_http(
     addrs: &[String],
     ca: Option<&Path>,
-    mark: Option<CaMark>,
+    marks: Marks,
     read_timeout: Duration,
 ) -> Result<reqwest::Client, Failure> {
     // This fails only if a crypto provider is already installed, which is fine.
@@ -70,7 +71,7 @@ fn build_http(
         Some(path) => trust_only(builder, path)
             .map_err(|error| Failure::CaCert { path: path.to_owned(), source: error.into() })?,
         None => builder
-            .tls_backend_preconfigured(trust::settings(mark).map_err(std::io::Error::other)?)
+            .tls_backend_preconfigured(trust::settings(marks).map_err(std::io::Error::other)?)
             .build()?,
     })
 }
@@ -84,7 +85,7 @@ impl Client {
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        let mark = ca_mark(addrs)?.or(CaMark::in_token(token.trim()));
+        let marks = [ca_mark(addrs)?, CaMark::in_token(token.trim())];
         let mut addrs = base_urls(addrs, ca)?;
         if addrs.is_empty() {
             addrs = base_urls(&[DEFAULT_ADDR.to_owned()], ca)?;
@@ -93,21 +94,21 @@ impl Client {
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Failure::InvalidToken);
         }
-        let http = build_http(&addrs, ca, mark, READ_TIMEOUT)?;
+        let http = build_http(&addrs, ca, marks, READ_TIMEOUT)?;
         Ok(Self {
             http,
             addrs: addrs.into(),
             addr_index: Arc::default(),
             token: token.into(),
             ca: ca.map(Arc::from),
-            mark,
+            marks,
             plain_addrs: Arc::default(),
         })
     }
 
     /// Returns a client for a request whose answer may take long.
     pub fn with_read_timeout(&self, timeout: Duration) -> Result<Self, Failure> {
-        Ok(Self { http: build_http(&self.addrs, self.ca.as_deref(), self.mark, timeout)?, ..self.clone() })
+        Ok(Self { http: build_http(&self.addrs, self.ca.as_deref(), self.marks, timeout)?, ..self.clone() })
     }
 
     /// Returns a client that uses only the address at `index` (wrapping around) and never fails over.
@@ -280,12 +281,18 @@ impl Client {
         match self.unless_frozen(probe).await {
             None => Ok(Some(FROZEN_REASON.to_owned())),
             Some(Err(error)) => Ok(Some(root_cause(&error))),
-            Some(Ok(answer)) if answer.headers().contains_key(NEEDS_HTTPS_HEADER) => {
+            // A proxy that redirects to HTTPS would get each token in the clear first.
+            Some(Ok(answer))
+                if answer.headers().contains_key(NEEDS_HTTPS_HEADER) || answer.url().scheme() != "http" =>
+            {
                 let why = format!(
                     "use {} instead of {addr}, so that nobody on the network can read your token",
                     addr.replacen("http", "https", 1)
                 );
                 Err(Problem::new(Code::Forbidden, why).into())
+            }
+            Some(Ok(answer)) if !answer.status().is_success() => {
+                Ok(Some(format!("it answers a probe with status {}", answer.status())))
             }
             Some(Ok(_)) => {
                 agreed().insert(addr.to_owned());

@@ -12,9 +12,12 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 use rustls_platform_verifier::Verifier;
 use sha2::{Digest as _, Sha256};
 
-pub(super) fn settings(mark: Option<CaMark>) -> Result<ClientConfig, Error> {
+/// Those of the link and of the token. After the CA is replaced, only one may be current.
+pub(super) type Marks = [Option<CaMark>; 2];
+
+pub(super) fn settings(marks: Marks) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let trust = Trust { mark, provider: Arc::clone(&provider), machine: OnceLock::new() };
+    let trust = Trust { marks, provider: Arc::clone(&provider), machine: OnceLock::new() };
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -24,7 +27,7 @@ pub(super) fn settings(mark: Option<CaMark>) -> Result<ClientConfig, Error> {
 
 #[derive(Debug)]
 struct Trust {
-    mark: Option<CaMark>,
+    marks: Marks,
     provider: Arc<CryptoProvider>,
     /// Loaded on first use, because reading the machine's CAs takes longer than most commands. None if it has none.
     machine: OnceLock<Option<Verifier>>,
@@ -32,7 +35,7 @@ struct Trust {
 
 impl Trust {
     fn is_marked(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.mark == Some(CaMark::of(Sha256::digest(certificate).into()))
+        self.marks.contains(&Some(CaMark::of(Sha256::digest(certificate).into())))
     }
 
     fn verifier_of(&self, ca: &CertificateDer<'_>) -> Result<Arc<WebPkiServerVerifier>, Error> {

@@ -16,5 +16,5 @@ pub use stored_record::*;
 #[must_use]
 pub fn is_loopback_host(host: &str) -> bool {
     host == "localhost"
-        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: core::net::IpAddr| ip.is_loopback())
 }
