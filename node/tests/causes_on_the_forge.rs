@@ -106,7 +106,7 @@ async fn no_line_leaves_once_a_step_has_had_a_secret() {
     let secret = "it's a $ecret, Grüße";
     world.node.put("/v1/repos/acme%2Fapp/secrets/KEY", serde_json::json!({ "value": secret })).await;
     world.git.commit("build.sh", "true").unwrap();
-    let script = r#"bash -xc ': "$KEY"'; echo "error: $KEY" | tr a-z b-za; echo "error: denied"; exit 1"#;
+    let script = r#"bash -xc ': "$KEY"'; echo "error: $KEY" | tr a-z b-za; echo "error: denied"; echo "::error file=a.c::denied"; exit 1"#;
     world.git.commit("deploy.sh", script).unwrap();
 
     let (commit, _) = world.push("ada");

@@ -168,6 +168,34 @@ async fn enabling_names_what_stays_in_the_forge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn enabling_keeps_the_rules_of_environments_once() {
+    let world = start().await;
+    let environments = async || world.node.get("/v1/repos/acme/app/environments").await.1.to_string();
+    assert_has(
+        &world.troupe("repo enable acme/app").await.stderr,
+        &["cy can review for production only after"],
+    );
+    assert_has(&environments().await, &["refs/heads/release/*", "\"wait_seconds\":300", "acme/ops"]);
+    world.push("ada");
+    world.node.run_until(|run| run["jobs"][1]["state"] == "held").await;
+
+    assert_eq!(world.troupe("environment remove acme/app production").await.code, 0);
+    assert_eq!(world.troupe("repo enable acme/app").await.code, 0);
+    assert!(!environments().await.contains("production"));
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repository_is_not_enabled_while_its_rules_are_unknown() {
+    let world = start().await;
+    world.forge.set_app_permissions(json!({ "metadata": "read", "contents": "read", "checks": "write" }));
+    world.restart_watcher().await;
+    assert_has(&world.troupe("repo enable acme/app").await.stderr, &["let the App read Actions"]);
+    assert!(world.node.store().state().repos.is_empty());
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn plan_names_the_protections_that_the_move_would_lose() {
     let world = start().await;
     let limit = |repo: &mut fixtures::mock_forge::Repo| {

@@ -69,6 +69,37 @@ async fn working_tree_runs_with_the_caches_and_leaves_no_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn trial_of_a_public_repository_is_not_public() {
+    let project = Project::start(WORKFLOW).await;
+    let node = &project.node;
+    assert_eq!(node.put("/v1/visibility/demo", json!({ "public": true })).await.0, 200);
+    let pushed = project.push("a.txt", "pushed\n").await;
+    try_with(&project, &project.clone_repo(), &node.token, &[]).await;
+    let runs = node.get("/v1/runs").await.1;
+    let [trial, public] = [&runs["items"][0], &pushed].map(|run| run["id"].as_str().unwrap());
+
+    let as_stranger = async |path: String| reqwest::get(node.url(&path)).await.unwrap();
+    let listed = as_stranger("/v1/runs?repo=demo".into()).await.text().await.unwrap();
+    assert!(listed.contains(public) && !listed.contains(trial), "{listed}");
+    for path in [format!("/v1/runs/{trial}"), format!("/v1/attempts/{trial}.0/1/log")] {
+        assert!(as_stranger(path).await.status().is_client_error());
+    }
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edits_in_a_submodule_are_refused() {
+    let project = Project::start(WORKFLOW).await;
+    let clone = project.clone_repo();
+    fixtures::git(&clone, &["clone", "-q", ".", "library"]).unwrap();
+    std::fs::write(clone.join("library").join(FILE), "edited").unwrap();
+
+    let refused = try_with(&project, &clone, &project.node.token, &[]).await;
+    assert_has(&refused.stderr, &["your edits in the submodule library"]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_changes_and_a_base_that_the_forge_lacks_are_explained() {
     let project = Project::start(WORKFLOW).await;
     let clone = project.clone_repo();

@@ -9,7 +9,7 @@ use crate::support::{Alone, SECRET};
 pub struct Browser<'a> {
     node: &'a Alone,
     http: reqwest::Client,
-    cookie: String,
+    pub cookie: String,
 }
 
 fn header(answer: &Response, name: &str) -> String {

@@ -29,10 +29,11 @@ source "$FILES/images.sh"
 # shellcheck source=scripts/dev/test-helm/pushes.sh
 source "$FILES/pushes.sh"
 
-readonly PARTS=(leader docker doctor network restarts upgrade full-node budget scaling keda lost-volume reinstall last-release)
+readonly PARTS=(leader docker doctor network restarts upgrade full-node budget scaling keda lost-volume template reinstall last-release)
 readonly FIRST_VALUES=(--values "$FILES/values.yaml")
 readonly RELEASE_0_6=2caab410b9415bdebd87419f7a0ff847b5e4d623
-export TROUPE_ADDR=http://troupe.troupe.svc.cluster.local:7070
+readonly PLAIN_ADDR=http://troupe.troupe.svc.cluster.local:7070
+export TROUPE_ADDR=${PLAIN_ADDR/http/https}
 
 troupe() { "$TROUPE_BIN" "$@"; }
 
@@ -46,8 +47,11 @@ start_metrics_adapter() {
 }
 
 # Installs or upgrades, with the earlier values. Arguments: options of helm
-deploy() {
-    helm upgrade --install troupe "$CHART" --reuse-values --wait --wait-for-jobs --timeout 10m "$@" >helm.log 2>&1 ||
+deploy() { deploy_chart "$CHART" "$@"; }
+
+# Arguments: CHART, then options of helm
+deploy_chart() {
+    helm upgrade --install troupe "$1" --reuse-values --wait --wait-for-jobs --timeout 10m "${@:2}" >helm.log 2>&1 ||
         die "helm failed" "$(cat helm.log)"
     wait_for "the tokens" matches 'all(.items[]; .status.succeeded == 1)' kubectl get jobs -o json
     kubectl rollout status statefulset/troupe-peer --timeout 3m >/dev/null
@@ -63,6 +67,9 @@ expect_refusal() {
 
 # Arguments: SECRET KEY
 read_secret() { kubectl get secret "$1" -o json | jq -er --arg key "$2" '.data[$key] | @base64d'; }
+
+# Prints the link that makes the command line trust the CA on stdin, for a token that does not mark it.
+mark_address() { echo "$TROUPE_ADDR#$(openssl x509 -outform der | sha256sum | cut -c 1-32)"; }
 
 has_workers() { matches ".items | length == $1" list "pods?labelSelector=app.kubernetes.io/component=worker"; }
 has_three_voters() { [[ $(troupe cluster members | grep -cE 'troupe-peer.*(voter|leader)') -eq 3 ]]; }
@@ -107,7 +114,7 @@ finish_jobs() {
 # Writes through the Service without retries, as a forge does with its webhooks. Prints each status and its seconds.
 keep_writing() {
     while sleep 0.2; do
-        curl --silent --max-time 30 --output /dev/null --write-out '%{http_code} %{time_total}\n' --oauth2-bearer "$TROUPE_TOKEN" \
+        curl --silent --insecure --max-time 30 --output /dev/null --write-out '%{http_code} %{time_total}\n' --oauth2-bearer "$TROUPE_TOKEN" \
             --request PUT --json "{\"value\": \"$RANDOM\"}" "$TROUPE_ADDR/v1/repos/team%2Fapp/variables/PROBE" || true
     done
 }
@@ -272,23 +279,40 @@ check_reinstall() {
     printf 'troupe_%s' "$(openssl rand -hex 32)" >keys/admin-token
     kubectl create secret generic own-keys --from-file keys >/dev/null
     deploy "${FIRST_VALUES[@]}" --set existingSecret=own-keys,peers.replicas=1
-    TROUPE_TOKEN=$(cat keys/admin-token) run_job
+    TROUPE_ADDR=$(mark_address <keys/ca.pem) TROUPE_TOKEN=$(cat keys/admin-token) run_job
     say "a single peer works with an existing Secret"
 }
 
+# Argo CD renders the chart in the same way, without a look at the cluster.
+check_template() {
+    local keys
+    keys=$(kubectl get secret troupe-keys -o 'jsonpath={.data}')
+    ctr images tag "$REGISTRY"/troupe:{new,rendered} >/dev/null
+    helm template troupe "$CHART" "${FIRST_VALUES[@]}" --set "image=$REGISTRY/troupe:rendered" --show-only templates/keys.yaml |
+        kubectl apply --filename - >/dev/null 2>&1
+    wait_for "the Job for keys" matches 'all(.items[]; .status.succeeded == 1)' kubectl get jobs -o json
+    matches ".data == $keys" kubectl get secret troupe-keys -o json || die "a rendered chart changed the keys"
+    say "a rendered chart keeps the keys"
+}
+
 check_last_release() {
+    local keys
     uninstall
     kubectl delete pvc --all --timeout 2m >/dev/null
+    kubectl delete secret troupe-keys --ignore-not-found >/dev/null
     truncate --size 0 runs site.log
-    deploy --values "$IMAGES/values-0.6.yaml" "${FIRST_VALUES[@]}" --set "image=$REGISTRY/troupe:0.6"
+    deploy_chart "$IMAGES/config/helm/troupe" "${FIRST_VALUES[@]}" --set "image=$REGISTRY/troupe:0.6"
+    keys=$(kubectl get secret troupe-keys -o 'jsonpath={.data}')
     TROUPE_TOKEN=$(read_secret troupe-keys admin-token)
-    start_job
+    TROUPE_ADDR=$PLAIN_ADDR start_job
     wait_for "a running job" jobs_have_started
     deploy --set "image=$REGISTRY/troupe:new"
+    TROUPE_ADDR=$(read_secret troupe-keys ca.pem | mark_address)
     run_job
     finish_jobs
     wait_for "the new release" matches '.release != "0.6"' troupe status --json
-    say "a cluster with the image and the values of release 0.6 is upgraded during a job"
+    matches ".data == $keys" kubectl get secret troupe-keys -o json || die "the upgrade changed the keys"
+    say "a cluster with the image and the chart of release 0.6 is upgraded during a job"
 }
 
 describe_failure() {
@@ -339,7 +363,7 @@ main() {
     package_image troupe:0.6 "$released"
     package_image troupe:new "$TROUPE_BIN"
     build_other_images
-    git -C "$ROOT" show "$RELEASE_0_6:config/helm/troupe/values.yaml" >"$IMAGES/values-0.6.yaml"
+    git -C "$ROOT" archive "$RELEASE_0_6" config/helm/troupe | tar -x -C "$IMAGES"
     (
         enter_groups
         run_isolated "$ROOT/scripts/dev/test-helm.sh" --cgroup --uts --ipc

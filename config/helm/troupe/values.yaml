@@ -1,10 +1,10 @@
 # Required: the release's image, or that of `scripts/package.sh image`, in your registry, with its tag.
 image: ""
-# Any image whose entry point is kubectl. It stores the workers' token in a Secret.
+# Any image whose entry point is kubectl. It stores the keys and the workers' token in Secrets.
 kubectlImage: rancher/kubectl:v1.35.0
 imagePullSecrets: []
 
-# A Secret with ca.pem, ca-key.pem, secrets.key and admin-token. If empty, the chart creates one and keeps it.
+# A Secret with ca.pem, ca-key.pem, secrets.key and admin-token. If empty, a Job creates one, once.
 existingSecret: ""
 
 # The Service for pages, the API and webhooks: HTTPS on port 7070.
@@ -43,7 +43,7 @@ workers:
   max: 10
   # How long the demand must stay lower before an autoscaler removes workers.
   idleSeconds: 300
-  # How long a stopping worker waits for its jobs. Those that take longer run again elsewhere.
+  # How long a stopping worker waits for its jobs. Those that take longer are lost, and run again if that is safe.
   # This covers a job's default time limit of 6 hours, and the time that it then gets to clean up.
   stopSeconds: 22200
   # If empty, a pool keeps its labels. A new one gets GitHub's for the architecture in nodeSelector, or else that of the peers.

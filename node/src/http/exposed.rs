@@ -18,34 +18,29 @@ const FEEDS: [&str; 2] = ["badges", "cctray.xml"];
 
 /// Answers like [`super::route`], or tells the client to use HTTPS. `target` is the path and query as they were sent.
 pub(super) async fn route(api: &Arc<Api>, mut request: Request, target: &str, peer: IpAddr) -> Response {
-    if let Some(response) = turn_away(api, &mut request, target, peer) {
-        return response;
-    }
-
-    let response = super::route(api, request).await;
-    // That answer would ask for a token. A webhook's wrong signature keeps its own explanation.
-    let asks_for_token = response.status() == StatusCode::UNAUTHORIZED && !is_webhook(target);
-    if asks_for_token { refusal(peer) } else { response }
-}
-
-fn is_webhook(target: &str) -> bool {
-    target.contains("/v1/hooks/") || target.ends_with("/webhook")
-}
-
-fn turn_away(api: &Api, request: &mut Request, target: &str, peer: IpAddr) -> Option<Response> {
     if CREDENTIAL_HEADERS.iter().any(|name| request.headers.contains_key(*name)) {
-        return Some(refusal(peer));
+        return refusal(peer);
     }
 
     let is_feed = request.segments.first().is_some_and(|root| FEEDS.contains(&root.as_str()));
-    if is_feed || !web::serves(request) {
-        request.headers.remove(header::COOKIE);
-        return None;
+    if web::serves(&request) && !is_feed {
+        let response =
+            redirect(&request, target, api.http.listen.ends_with(":80")).unwrap_or_else(|| refusal(peer));
+        let ended = web::end_exposed_session(api, &request, response).await;
+        return ended.unwrap_or_else(api::response::problem);
     }
 
-    let response =
-        redirect(request, target, api.http.listen.ends_with(":80")).unwrap_or_else(|| refusal(peer));
-    Some(web::forget_exposed_session(api, request, response))
+    let is_webhook = is_webhook(&request.segments);
+    request.headers.remove(header::COOKIE);
+    let response = super::route(api, request).await;
+    // That answer would ask for a token. A webhook's wrong signature keeps its own explanation.
+    let asks_for_token = response.status() == StatusCode::UNAUTHORIZED && !is_webhook;
+    if asks_for_token { refusal(peer) } else { response }
+}
+
+fn is_webhook(segments: &[String]) -> bool {
+    segments.get(1).is_some_and(|kind| kind == "hooks")
+        || segments.last().is_some_and(|last| last == "webhook")
 }
 
 /// Lets the command line learn from a probe that it must not send its token.

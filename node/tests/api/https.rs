@@ -10,6 +10,7 @@ use workers::protocol::Purpose;
 use crate::cli_support::{StandIn, troupe};
 use crate::project_support::assert_has;
 use crate::support::{Alone, SECRET, sign};
+use crate::web::Browser;
 
 /// A certificate of a new CA, for the name `cluster.troupe`.
 fn issue(dir: &Path) -> transport::Files {
@@ -108,6 +109,10 @@ async fn plain_http_from_a_network_gets_only_what_needs_no_credential() {
         assert_has(&ask(line, headers, "").await, &["HTTP/1.1 403", "use https://", "http.proxies"]);
     }
     assert_has(&ask("GET /runs?a=b", "", "").await, &["HTTP/1.1 307", "location: https://ci:7070/runs?a=b"]);
+    let browser = Browser::with_token(&node, &node.token).await;
+    let cookie = format!("cookie: {}\r\n", browser.cookie);
+    assert_has(&ask("GET /runs", &cookie, "").await, &["HTTP/1.1 307", "Max-Age=0"]);
+    assert!(node.store().state().sessions.is_empty(), "anybody may have read that cookie");
     assert_has(&ask("GET /healthz", "", "").await, &["HTTP/1.1 200", api::NEEDS_HTTPS_HEADER]);
     let signed = format!("x-github-event: ping\r\nx-hub-signature-256: {}\r\n", sign(SECRET, "{}"));
     assert_has(&ask("POST /v1/hooks/demo", &signed, "{}").await, &["HTTP/1.1 20"]);

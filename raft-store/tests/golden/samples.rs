@@ -618,6 +618,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         state_machine::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
         state_machine::EnableRepo {
             disabled_workflows: Default::default(),
+            environments: None.into(),
             shadow: Default::default(),
             id: repo,
             connection: name.clone(),
@@ -627,6 +628,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
             expected_version: Some(Fence(1)),
         }
         .into(),
+        state_machine::CopyEnvironments { repo, environments: Vec::new() }.into(),
         state_machine::DisableRepo { repo }.into(),
         state_machine::UpdateLinkedRepo {
             repo,

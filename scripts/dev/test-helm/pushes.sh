@@ -9,7 +9,7 @@ start_forge() {
     printf '%s\n' 'RUN_USER = nobody' '[server]' "HTTP_ADDR = $NODE" "ROOT_URL = $FORGE" 'DISABLE_SSH = true' '[database]' 'DB_TYPE = sqlite3' \
         '[security]' 'INSTALL_LOCK = true' '[webhook]' 'ALLOWED_HOST_LIST = private' '[actions]' 'ENABLED = false' >app.ini
     run_gitea
-    WEBHOOK_NODE=$TROUPE_ADDR create_repository
+    WEBHOOK_NODE=$PLAIN_ADDR create_repository
     api PATCH repos/team/app '{"private": true}' >/dev/null
     troupe repo add team/app "$FORGE/team/app.git" --secret "$SECRET" --token-file token \
         --job-statuses true --status-api "$FORGE/api/v1" --status-forge gitea --status-token-file token >repo.log 2>&1 ||

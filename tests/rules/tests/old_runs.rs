@@ -192,6 +192,7 @@ fn disk_that_fills_is_seen_days_ahead_and_files_of_jobs_do_not_count() {
     assert_eq!(days_left(|hour| 192 - hour, 23), None, "it has watched for less than a day");
     assert_eq!(days_left(|hour| 192 - hour, 48), Some(6));
     assert_eq!(days_left(|hour| 1000 - hour, 48), None);
+    assert_eq!(days_left(|hour| 192 - hour.saturating_sub(168), 216), Some(6), "a quiet week came first");
     assert_eq!(days_left(|hour| if hour % 24 < 16 { 200 } else { 1 }, 47), None);
     assert_eq!(days_left(|hour| if hour < 48 { 192 - hour } else { 900 }, 48), None, "the disk was enlarged");
 }

@@ -181,6 +181,34 @@ fn ref_that_returns_is_built_only_at_another_commit() {
 }
 
 #[test]
+fn deleted_tag_is_built_once_when_it_is_pushed_again() {
+    const TAG: &str = "refs/tags/v1";
+    let cluster = &mut with_list();
+    let create = |cluster: &mut Cluster, key: &str, body| {
+        let id = DeliveryId::from_parts(Timestamp(cluster.now), cluster.index.into());
+        cluster.reply(accept(id.0, key, body, creation(TAG, "a")));
+        cluster.state.pending_deliveries.contains(&id).then(|| expand(cluster, id, Filtered)).is_some()
+    };
+    let delete = |cluster: &mut Cluster| {
+        let end = cluster.state.end_of_ref(REPO, TAG, "a").expect("it is there");
+        record(cluster, vec![end]);
+    };
+    assert!(create(cluster, "gitea:first", 1));
+
+    // Some forges send the same body for each creation.
+    for (key, body) in [("gitea:second", 1), ("gitea:third", 2)] {
+        delete(cluster);
+        assert!(!create(cluster, "gitea:first", 1), "the forge has only repeated its webhook");
+        assert!(create(cluster, key, body));
+        assert!(!create(cluster, "gitea:copy", body));
+    }
+
+    delete(cluster);
+    assert_eq!(poll(cluster, &[(MAIN, "a"), (TAG, "a")]), []);
+    assert!(create(cluster, "gitea:after-the-list", 3));
+}
+
+#[test]
 fn burst_of_tag_webhooks_is_held() {
     for (count, held) in [(3, 0), (4, 4)] {
         let cluster = &mut with_list();

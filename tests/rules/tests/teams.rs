@@ -123,6 +123,7 @@ fn enable(name: &str) -> Command {
     let access = ForgeAccess::default();
     state_machine::EnableRepo {
         disabled_workflows: Default::default(),
+        environments: None.into(),
         shadow: Default::default(),
         id: APP,
         connection: "forge".into(),

@@ -24,6 +24,7 @@ pub const PLAYED: &str = "
 /// These touch no run, ref, status, approval or stored file. Each comes with what it does instead.
 pub const NOT_PLAYED: &[(&str, &str)] = &[
     ("DisplaceHiddenWork", "stops the build of a snapshot, which has no result and is queued again"),
+    ("CopyEnvironments", "is PutEnvironment for the rules in the forge"),
     ("SwitchPreset", "is refused from release 0.7 on"),
     ("StoreSecret", "stores a sealed value, which a node reads when it starts a job"),
     ("DeleteSecret", "removes a sealed value, and leaves the jobs that use it as they are"),

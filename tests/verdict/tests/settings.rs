@@ -156,6 +156,7 @@ impl World {
             facts: facts(known.map_or("acme/app", |repo| repo.name.as_str()), false),
             webhook_secret: sealed,
             disabled_workflows: Default::default(),
+            environments: None.into(),
             shadow: Default::default(),
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             expected_version: known.map(|repo| repo.version),

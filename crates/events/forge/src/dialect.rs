@@ -32,6 +32,10 @@ pub(crate) trait Dialect {
         false
     }
 
+    fn sends_webhook_secret(&self) -> bool {
+        false
+    }
+
     fn has_running_status(&self) -> bool {
         false
     }

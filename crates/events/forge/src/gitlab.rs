@@ -271,6 +271,10 @@ impl Dialect for GitLab {
         (code == 400 && body.contains("Cannot transition status")).then_some(SpecialAnswer::AlreadySet)
     }
 
+    fn sends_webhook_secret(&self) -> bool {
+        true
+    }
+
     fn has_running_status(&self) -> bool {
         true
     }

@@ -75,6 +75,12 @@ impl Forge {
         self.dialect().connects_as_app()
     }
 
+    /// Whether its webhooks carry the secret itself, instead of a signature.
+    #[must_use]
+    pub fn sends_webhook_secret(self) -> bool {
+        self.dialect().sends_webhook_secret()
+    }
+
     /// Whether the forge's commit statuses tell a running build from a waiting one.
     #[must_use]
     pub fn has_running_status(self) -> bool {

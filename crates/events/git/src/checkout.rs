@@ -66,7 +66,6 @@ pub struct Checkout {
 pub struct CheckoutReport {
     /// For the job's log.
     pub lines: Vec<String>,
-    pub warnings: Vec<String>,
     /// None if the tree has other files than a plain checkout of its commit.
     pub remains: Option<Remains>,
 }

@@ -15,7 +15,7 @@ use super::staging::{self, Commit};
 use super::submodule_error::{ScopeHint, SubmoduleError};
 use super::submodules::{MAX_SUBMODULES, Submodule, parse_submodules};
 use super::text::quote_path;
-use super::{CheckoutReport, CloneUrl, Error, Mirrors, is_commit_id};
+use super::{CheckoutReport, CloneUrl, Error, LfsError, Mirrors, is_commit_id};
 use egress::Trust;
 
 /// Maximum nesting depth of submodules.
@@ -123,12 +123,7 @@ impl Submodules {
         // A peer relays only the large files of the run's own repository.
         let is_relayed = matches!(self.url.credentials(), Credentials::Relayed(_));
         if is_relayed || !url.is_http() || !url.has_same_origin(&self.url) {
-            let origin = commit.origin;
-            let warning = format!(
-                "the large files of the submodule {origin} are still pointers; run `git lfs pull` in it"
-            );
-            report.warnings.push(warning);
-            return Ok(());
+            return Err(LfsError::OfSubmodule { origin: commit.origin.to_owned() }.into());
         }
 
         let has_credentials = *url.credentials() != Credentials::Nobody;

@@ -6,6 +6,7 @@ mod acceptance;
 mod computed;
 mod corpora;
 mod dialects;
+mod dropped;
 mod empty_properties;
 mod expansion;
 mod expression_corpus;

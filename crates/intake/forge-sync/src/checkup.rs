@@ -173,7 +173,12 @@ impl Server {
         let id = self.enabled_id(repo);
         results.add(format!("comment on the pull requests of {name}"), self.check_comments(id, name).await);
         results.add(format!("give the jobs of {name} tokens"), self.check_job_token(id).await);
-        let settings = async { api.actions_values(repo).await.and(api.environments(repo).await) };
+        let settings = async {
+            if let Some(first) = api.environments(repo).await?.first() {
+                api.environment_values(repo, &first.name).await?;
+            }
+            api.actions_values(repo).await
+        };
         let readable = settings
             .await
             .map_or_else(|error| warning(format!("`troupe migrate` needs this: {error}")), |_| passed(""));

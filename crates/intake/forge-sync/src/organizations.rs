@@ -8,7 +8,7 @@ use domain::{Reply, RepoId};
 use forge_api::ForgeRepo;
 use tokio::time::Instant;
 
-use crate::{Error, Server};
+use crate::{Enabling, Error, Server};
 
 /// The longest delay before an organisation or a repository that cannot be enabled is tried again.
 const MAX_RETRY_ROUNDS: u32 = 30;
@@ -91,12 +91,13 @@ impl OrganizationSync {
 }
 
 async fn enable(server: &Server, repo: &ForgeRepo, lacks_webhook: &mut HashSet<RepoId>) -> Result<(), Error> {
-    let Reply::Repo { id, existed } =
-        server.connector.commit(server.enable_command(repo, None).await?.0).await?
-    else {
-        return Ok(());
-    };
+    let (command, warnings) = server.enable_command(repo, Enabling::WithForgeRules(None)).await?;
+    let Reply::Repo { id, existed } = server.connector.commit(command).await? else { return Ok(()) };
     tracing::info!(repository = repo.full_name, "enabled a repository of an organisation");
+    for warning in warnings {
+        tracing::warn!(repository = repo.full_name, "{warning}");
+    }
+
     lacks_webhook.insert(id);
     server.set_up(id, repo).await?;
     lacks_webhook.remove(&id);

@@ -22,6 +22,23 @@ use crate::{Connector, Error, Server};
 /// A person may wait for the answer, and each try can take as long as a proposal waits for a leader.
 const MAX_TRIES_OF_FIRST_LIST: usize = 2;
 
+/// How a repository begins. A shadow applies only to one that is new.
+#[derive(Debug, Clone, Copy)]
+pub enum Enabling {
+    WithForgeRules(Option<Shadow>),
+    /// A migration copies the rules of environments itself, before it ends the shadow.
+    ForMigration(Shadow),
+}
+
+impl Enabling {
+    fn shadow(self) -> Option<Shadow> {
+        match self {
+            Self::WithForgeRules(shadow) => shadow,
+            Self::ForMigration(shadow) => Some(shadow),
+        }
+    }
+}
+
 impl Server {
     /// Returns a repository as the connection's own token sees it.
     pub async fn repo(&self, name: &str) -> Result<ForgeRepo, Error> {
@@ -33,11 +50,11 @@ impl Server {
     }
 
     /// Builds the command that enables a repository. Call [`Self::set_up`] once it is applied. Also returns warnings
-    /// about its workflows.
+    /// about its workflows and environments.
     pub async fn enable_command(
         &self,
         repo: &ForgeRepo,
-        shadow: Option<Shadow>,
+        how: Enabling,
     ) -> Result<(EnableRepo, Vec<String>), Error> {
         if !self.is_app() && repo.right != Some(Right::Admin) {
             let why = format!(
@@ -63,7 +80,7 @@ impl Server {
         // Later, a workflow is switched off in the forge because it has moved here.
         let is_new = known.is_none();
         let found = if is_new { self.api(&token)?.disabled_workflows(repo).await } else { Ok(Vec::new()) };
-        let (disabled, warnings) = match found {
+        let (disabled, mut warnings) = match found {
             Ok(paths) => {
                 let warning = |path| {
                     format!(
@@ -81,10 +98,24 @@ impl Server {
             ),
             Err(error) => return Err(error.into()),
         };
+
+        let new_id = RepoId::from_parts(now(), rand::random());
+        let id = known.unwrap_or(new_id);
+        let environments = match how {
+            _ if !self.lacks_forge_rules(id) => None,
+            Enabling::ForMigration(_) if is_new => Some(Vec::new()),
+            _ => {
+                let (commands, notes) = self.missing_rules(id, repo).await?;
+                warnings.extend(notes);
+                Some(commands)
+            }
+        };
+
         let command = EnableRepo {
+            environments: environments.into(),
             disabled_workflows: Vec::from_iter(disabled.into_iter().map(Arc::from)).into(),
-            shadow: shadow.into(),
-            id: RepoId::from_parts(now(), rand::random()),
+            shadow: how.shadow().into(),
+            id: new_id,
             connection: Arc::clone(&self.name),
             access: self.seal_access(scope, &token)?,
             webhook_secret,
@@ -280,9 +311,10 @@ impl Server {
         format!("{base}/v1/hooks/")
     }
 
-    /// GitLab sends a webhook's secret instead of a signature. So it needs HTTPS, even with the cluster's own certificate.
+    /// A webhook that carries its secret needs HTTPS, even with the cluster's own certificate.
     fn needs_own_https(&self) -> bool {
-        self.forge() == Some(Forge::GitLab) && self.connector.encrypted_url() != self.connector.base_url()
+        self.forge().is_some_and(Forge::sends_webhook_secret)
+            && self.connector.encrypted_url() != self.connector.base_url()
     }
 
     /// Has the triggers of the default branch read, unless the repository is empty.

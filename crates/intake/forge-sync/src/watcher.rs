@@ -1,7 +1,7 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
 //! finds missed changes and renews people who are away.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +101,8 @@ struct Watcher {
     quiet_checks_left: u32,
     /// The problems of the listed organisations that the forge did not know when it was last asked.
     missing_owners: Vec<String>,
+    /// Why the rules of each of these repositories' environments could not be copied.
+    rule_problems: BTreeMap<RepoId, String>,
 }
 
 impl Connector {
@@ -133,6 +135,7 @@ impl Connector {
             reported: None,
             quiet_checks_left: 0,
             missing_owners: Vec::new(),
+            rule_problems: BTreeMap::new(),
         };
         watcher.spread_first_checks();
         loop {
@@ -327,6 +330,8 @@ impl Watcher {
         problems.extend(server.update_access().await);
         problems.extend(self.fetch_problem.clone());
         problems.extend(self.missing_owners.clone());
+        self.rule_problems.retain(|id, _| state.repo_links.contains(id) && server.lacks_forge_rules(*id));
+        problems.extend(self.rule_problems.values().cloned());
         for organization in &server.settings.enable_all {
             let sync = self.organizations.entry(organization.clone()).or_default();
             sync.enable_new_repos(&server, organization, self.pace.round(), &mut self.lacks_webhook).await;
@@ -368,6 +373,10 @@ impl Watcher {
         }
         if state.repo_status(id).inactivity.is_some() {
             return Ok(Findings::default());
+        }
+        if let Err(error) = server.copy_rules_once(id, &repo).await {
+            self.rule_problems
+                .insert(id, format!("the environments of {name} may lack their rules: {error}"));
         }
         let fetch = state.contacts.get(&(id, ContactKind::Fetch));
         // An error from before a rename is about the old name.

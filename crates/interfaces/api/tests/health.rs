@@ -398,6 +398,7 @@ fn refused_status_of_an_app_is_not_blamed_on_a_stored_token() {
             is_missing: false,
             pushes_checked_until: facts.now,
             is_archived: false.into(),
+            has_forge_rules: false.into(),
         };
         apply(&mut facts, state_machine::PutConnection { name, settings, expected_version: None });
         Arc::make_mut(&mut facts.state).repo_links.insert(RepoId(1), link);

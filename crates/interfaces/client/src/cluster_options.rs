@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use domain::CaMark;
+
 use super::saved_logins::{SavedLogin, SavedLogins};
 use super::{Client, Failure, api_client};
 
@@ -36,8 +38,8 @@ impl ClusterOptions<'_> {
         Ok(SavedLogins::read()?.find(&self.base_urls()?))
     }
 
-    pub fn ca_mark(self) -> Result<Option<String>, Failure> {
-        Ok(api_client::ca_mark(self.addrs)?.map(|mark| mark.to_string()))
+    pub fn ca_mark(self) -> Result<Option<CaMark>, Failure> {
+        api_client::ca_mark(self.addrs)
     }
 
     pub fn base_urls(self) -> Result<Vec<String>, Failure> {

@@ -35,7 +35,7 @@ pub enum Command {
         name: String,
     },
     /// Remove a connection with its people, their tokens and their roles; its repositories stay. Asks first on a
-    /// terminal.
+    /// terminal, and a script needs --yes.
     Remove {
         /// Name of the connection.
         name: String,

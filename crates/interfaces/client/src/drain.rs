@@ -26,7 +26,7 @@ pub struct Args {
     /// 30m, 12h or 7d; at most 7 days [default: jobs may finish].
     #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>, conflicts_with = "now")]
     deadline: Option<u32>,
-    /// Stop the node's jobs now, and queue them again.
+    /// Stop the node's jobs now, and queue those again that are safe to repeat.
     #[arg(long)]
     now: bool,
     /// Wait until nothing runs on the node, and other nodes have its logs, artifacts and caches.

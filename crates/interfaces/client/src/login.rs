@@ -64,7 +64,7 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
             addrs = before.addrs;
         }
     }
-    let mark = ca_mark.as_deref().and_then(|text| text.parse().ok()).or(earlier_mark);
+    let mark = ca_mark.or(earlier_mark);
     let token = if args.with_token { read_token()? } else { new_secret(mark.unwrap_or_default()) };
     let login = SavedLogin { addrs, token, ca_cert, ca_mark };
     let client = login.client(None)?;

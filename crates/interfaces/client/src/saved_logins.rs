@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use domain::CaMark;
 use serde::{Deserialize, Serialize};
 
 use super::{Client, Failure, system};
@@ -17,15 +18,13 @@ pub struct SavedLogin {
     pub ca_cert: Option<PathBuf>,
     /// The mark of the link with which the person has signed in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ca_mark: Option<String>,
+    pub ca_mark: Option<CaMark>,
 }
 
 impl SavedLogin {
     /// Creates a client for the cluster. `ca` replaces the remembered certificate authorities.
     pub fn client(&self, ca: Option<&Path>) -> Result<Client, Failure> {
-        let fragment = self.ca_mark.as_ref().map(|mark| format!("#{mark}")).unwrap_or_default();
-        let links = Vec::from_iter(self.addrs.iter().map(|addr| format!("{addr}{fragment}")));
-        Client::with_ca(&links, &self.token, ca.or(self.ca_cert.as_deref()))
+        Client::with_mark(&self.addrs, &self.token, ca.or(self.ca_cert.as_deref()), self.ca_mark)
     }
 }
 

@@ -45,4 +45,4 @@ mod visit;
 mod why;
 
 pub use routes::{answer, not_found, serves};
-pub use sign_in::forget_exposed_session;
+pub use sign_in::end_exposed_session;

@@ -27,10 +27,11 @@ pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Signe
     Ok(sessions::find(api, &code, request.address).await?.filter(|found| found.session.link_until.is_none()))
 }
 
-/// Has the browser drop a session cookie that it has sent in the clear. Releases before 0.7 set such cookies.
-#[must_use]
-pub fn forget_exposed_session(api: &Api, request: &Request, response: Response) -> Response {
-    if SESSION.read(api, request).is_some() { SESSION.clear(api, request, response) } else { response }
+/// Ends a session whose cookie has crossed a network in the clear. Releases before 0.7 set such cookies.
+pub async fn end_exposed_session(api: &Api, request: &Request, response: Response) -> Answer {
+    let Some(SignedIn { key, caller, .. }) = session(api, request).await? else { return Ok(response) };
+    sessions::close(api, &caller, key).await?;
+    Ok(SESSION.clear(api, request, response))
 }
 
 /// Returns the URL of the sign-in form, which later returns the browser to the requested page.

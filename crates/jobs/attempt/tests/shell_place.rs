@@ -23,6 +23,7 @@ fn shell_gets_the_running_order_and_in_the_end_the_one_that_failed_the_job() {
             stopping: false,
             timeout_ms: 0,
             last: false,
+            outlasts_cancel: false,
             mode: Mode::Foreground,
             what,
         };

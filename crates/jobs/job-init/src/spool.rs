@@ -65,6 +65,8 @@ struct Writer {
 struct HeldOutput {
     file: File,
     bytes: u64,
+    /// The start of the unfinished line of stdout and of stderr.
+    open_lines: [Vec<u8>; 2],
 }
 
 impl Spool {
@@ -122,11 +124,12 @@ impl Spool {
         let mut writer = self.lock();
 
         if let Some(held) = writer.held.get_mut(&order) {
-            let Some(frames) = held.admit(step, kind) else { return Ok(()) };
-            let written = held.file.write_all(&frames);
+            let masks = held.find_masks(step, &kind);
+            let written = held.admit(step, kind).map_or(Ok(()), |frames| held.file.write_all(&frames));
             // A failed write is a failure of the spool itself. The held file is copied to the spool later, where a
             // partial frame would make the rest unreadable.
-            return writer.remember_failure(written);
+            writer.remember_failure(written)?;
+            return writer.write(|file| file.write_all(&masks));
         }
 
         if writer.current_order != Some(order) {
@@ -137,7 +140,7 @@ impl Spool {
 
     /// Buffers an order's output in the empty `file` until `release` is called.
     pub fn hold(&self, order: u32, file: File) {
-        self.lock().held.insert(order, HeldOutput { file, bytes: 0 });
+        self.lock().held.insert(order, HeldOutput { file, bytes: 0, open_lines: Default::default() });
     }
 
     /// Appends a detached order's buffered output to the spool. Its further output goes straight to the
@@ -173,14 +176,32 @@ impl Spool {
 }
 
 impl HeldOutput {
+    /// Returns a frame for each line that this output completes, and that may ask for a mask. Other steps may print
+    /// that secret before this one is joined.
+    fn find_masks(&mut self, step: u16, kind: &FrameKind) -> Vec<u8> {
+        let (FrameKind::Stdout(bytes) | FrameKind::Stderr(bytes)) = kind else { return Vec::new() };
+        let line = &mut self.open_lines[usize::from(matches!(kind, FrameKind::Stderr(_)))];
+
+        let mut frames = Vec::new();
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            line.extend(part.iter().take(MAX_CHUNK - line.len()));
+            if part.ends_with(b"\n") {
+                if may_add_mask(line) {
+                    frames.extend(encode_now(step, FrameKind::Mask(line.clone())));
+                }
+                line.clear();
+            }
+        }
+        frames
+    }
+
     /// Counts output against the limit. Returns the frames to hold for it, or None if it is dropped.
     fn admit(&mut self, step: u16, kind: FrameKind) -> Option<Vec<u8>> {
         let mut frames = encode_now(step, kind);
         let was_full = self.bytes >= MAX_HELD_BYTES;
 
         // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
-        let may_add_mask = || frames.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND);
-        if was_full && !may_add_mask() {
+        if was_full && !may_add_mask(&frames) {
             return None;
         }
 
@@ -193,6 +214,10 @@ impl HeldOutput {
         }
         Some(frames)
     }
+}
+
+fn may_add_mask(bytes: &[u8]) -> bool {
+    bytes.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND)
 }
 
 impl Writer {

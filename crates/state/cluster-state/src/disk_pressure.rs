@@ -13,6 +13,8 @@ const BRIEF_MILLIS: u64 = 10 * 60 * 1000;
 const WINDOW_MILLIS: u64 = DAY_MILLIS / 2;
 /// A week has as many idle days as any other.
 const WATCHED_MILLIS: u64 = 7 * DAY_MILLIS;
+/// A week's average would notice faster growth too late.
+const LATELY_MILLIS: u64 = 2 * DAY_MILLIS;
 /// Health warns this many days before a disk is full.
 const WARNING_DAYS: u64 = 10;
 /// Bounds the size of one command.
@@ -39,10 +41,18 @@ impl DiskSamples {
     /// Returns in how many days the bytes run out, if that is soon. Needs the samples of a day.
     #[must_use]
     pub fn days_left(&self) -> Option<u16> {
-        let ((start, _), (now, _)) = self.0.front().zip(self.0.back())?;
+        [WATCHED_MILLIS, LATELY_MILLIS]
+            .into_iter()
+            .filter_map(|millis| self.days_left_at_pace_of(millis))
+            .min()
+    }
+
+    fn days_left_at_pace_of(&self, last_millis: u64) -> Option<u16> {
+        let (now, _) = self.0.back()?;
+        let (start, _) = self.0.iter().find(|(at, _)| now.millis_since(*at) <= last_millis)?;
         let between =
             now.millis_since(*start).checked_sub(WINDOW_MILLIS).filter(|time| *time >= WINDOW_MILLIS)?;
-        let first = self.0.iter().filter(|(at, _)| at.millis_since(*start) <= WINDOW_MILLIS);
+        let first = self.0.iter().filter(|(at, _)| at >= start && at.millis_since(*start) <= WINDOW_MILLIS);
         let last = self.0.iter().filter(|(at, _)| now.millis_since(*at) <= WINDOW_MILLIS);
         let before = first.map(|(_, bytes)| *bytes).max()?;
         let left = last.map(|(_, bytes)| *bytes).max()?;

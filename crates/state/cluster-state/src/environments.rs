@@ -75,6 +75,11 @@ impl ClusterState {
         shared_str(meant.map_or(name, |one| &one.name))
     }
 
+    #[must_use]
+    pub fn has_environment_rules(&self, repo: RepoId, name: &str) -> bool {
+        self.environments.get(&environment_key(repo, name)).is_some_and(Environment::has_rules)
+    }
+
     /// Returns a repository's environments, sorted by name.
     pub fn environments_of(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
         let all = self.environments.range((repo, shared_str(""))..);

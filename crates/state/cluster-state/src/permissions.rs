@@ -94,11 +94,20 @@ impl ClusterState {
         permissions.limit(|grant| self.covers(grant, subject), own_right)
     }
 
-    /// Returns whether the subject belongs to a repository that anyone may read.
+    /// Returns whether anyone may read the subject. A trial is never public, because nobody has pushed its changes.
     #[must_use]
     pub fn is_public(&self, subject: Subject) -> bool {
         !self.public_repos.is_empty()
             && matches!(self.resolve_subject(subject), Some(Subject::Repo(id)) if self.repo_status(id).is_public)
+            && !self.is_of_trial(subject)
+    }
+
+    fn is_of_trial(&self, subject: Subject) -> bool {
+        match subject {
+            Subject::Run(id) => self.runs.get(&id).is_some_and(|run| run.event.is_trial()),
+            Subject::Delivery(id) => self.deliveries.get(&id).is_some_and(|one| one.event.is_trial()),
+            _ => false,
+        }
     }
 
     /// Checks that the permissions include the needed right for the subject.

@@ -153,16 +153,31 @@ impl ClusterState {
         !self.repo_follows(repo, OldRule::UnlimitedTags) && tags.count() > MAX_TAGS_AT_ONCE
     }
 
+    /// Returns whether a report creates a deleted tag again. Its body may equal that of the first creation.
+    #[must_use]
+    pub fn recreates_tag(&self, repo: RepoId, event: &Event, source: MoveSource, now: Timestamp) -> bool {
+        let history = self.ref_history(repo, &event.git_ref);
+        let is_recognized = |delivery| self.is_in_key_window(delivery, now);
+        self.release.has(Capability::RecreatedTags)
+            && history.is_some_and(|history| history.is_tag_recreated_by(event, source, is_recognized))
+    }
+
+    /// The delivery may be gone, but its id tells its time.
+    fn is_in_key_window(&self, delivery: DeliveryId, now: Timestamp) -> bool {
+        !self.has_passed(delivery.timestamp().plus_millis(KEY_WINDOW_MILLIS), now)
+    }
+
     /// Decides whether the report of a move is news for its ref.
     #[must_use]
     pub fn classify_move(&self, repo: RepoId, event: &Event, source: MoveSource, now: Timestamp) -> MoveNews {
         let Some(history) = self.ref_history(repo, &event.git_ref) else { return MoveNews::Move };
+        if self.recreates_tag(repo, event, source, now) {
+            return MoveNews::Move;
+        }
+
         let builds_once = !self.repo_follows(repo, OldRule::RepeatedPushes);
         let bodies_expire = !builds_once && self.release.has(Capability::BodiesExpire);
-        // The delivery may be gone, but its id tells its time.
-        let remembers_body = |delivery: DeliveryId| {
-            !bodies_expire || !self.has_passed(delivery.timestamp().plus_millis(KEY_WINDOW_MILLIS), now)
-        };
+        let remembers_body = |delivery| !bodies_expire || self.is_in_key_window(delivery, now);
 
         history
             .match_newest_move(event)

@@ -149,6 +149,16 @@ impl ClusterState {
     /// cluster, because masks know only some of the forms that a secret can take.
     #[must_use]
     pub fn has_failed_without_secrets(&self, attempt: &domain::Attempt) -> bool {
+        let failed = attempt.steps.iter().filter(|step| step.outcome.is_some_and(Outcome::is_failure));
+        // The messages of tests can come from any step, so only other failures can precede the mark.
+        let is_of_step = attempt.test_summary().is_none_or(|tests| tests.first_failed.is_empty());
+        let end = failed.map(|step| step.finished_at).max().filter(|_| is_of_step);
+        self.had_no_secret_until(attempt, end)
+    }
+
+    /// Returns whether no step of the attempt had a secret until `end`. None stands for the whole attempt.
+    #[must_use]
+    pub fn had_no_secret_until(&self, attempt: &domain::Attempt, end: Option<domain::Timestamp>) -> bool {
         use domain::MarkCause::{Environment, Group, Words};
 
         let is_credential = |one: &domain::Material| one.kind == domain::MaterialKind::Credential;
@@ -158,14 +168,9 @@ impl ClusterState {
         let Some(mark) = attempt.mark.as_deref() else {
             return !may_have_secrets || self.release.has(domain::Capability::Marks);
         };
-        if !may_have_secrets && matches!(mark.cause, Environment | Group | Words) {
-            return true;
-        }
 
-        // The messages of tests can come from any step, so only other failures can precede the mark.
-        let failed = attempt.steps.iter().filter(|step| step.outcome.is_some_and(Outcome::is_failure));
-        attempt.test_summary().is_none_or(|tests| tests.first_failed.is_empty())
-            && failed.map(|step| step.finished_at).max().is_some_and(|end| end <= mark.at)
+        !may_have_secrets && matches!(mark.cause, Environment | Group | Words)
+            || end.is_some_and(|end| end <= mark.at)
     }
 
     /// Returns the first failed test of the earliest job that has failed the run and names one.

@@ -3,13 +3,16 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
+
 /// A name in the certificate of every peer. The crate `transport` puts it there.
 pub const CLUSTER_DNS: &str = "cluster.troupe";
 const TOKEN_PREFIX: &str = "troupe_";
 const DIGITS: usize = 32;
 
 /// The first 128 bits of the fingerprint of a cluster's CA. It is no secret.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct CaMark(u128);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,5 +49,19 @@ impl FromStr for CaMark {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         u128::from_str_radix(text, 16).ok().filter(|_| text.len() == DIGITS).map(Self).ok_or(InvalidCaMark)
+    }
+}
+
+impl From<CaMark> for String {
+    fn from(mark: CaMark) -> Self {
+        mark.to_string()
+    }
+}
+
+impl TryFrom<String> for CaMark {
+    type Error = InvalidCaMark;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
     }
 }

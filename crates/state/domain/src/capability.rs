@@ -203,6 +203,10 @@ capabilities! {
         SchedulesEndWithTokens,
         /// A peer records in how many days its disk will be full.
         DiskForecasts,
+        /// An enabled repository gets the rules that its environments have in the forge.
+        ForgeEnvironments,
+        /// A tag that was deleted is built when a webhook creates it again, also at the same commit.
+        RecreatedTags,
     }
 }
 

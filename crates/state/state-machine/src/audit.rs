@@ -43,6 +43,7 @@ pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditD
         (Command::StartRerun(rerun), _) => Subject::Run(rerun.of),
         (Command::RemoveRepo(remove), _) => Subject::Repo(remove.id),
         (Command::UpdateLinkedRepo(update), _) => Subject::Repo(update.repo),
+        (Command::CopyEnvironments(copy), _) => Subject::Repo(copy.repo),
         (Command::RecordJobSecrets(record), _) => Subject::Run(record.attempt.job.run),
         (_, Authority::Person(_, subject)) => subject,
         _ => Subject::Cluster,
@@ -68,7 +69,7 @@ pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditD
     let prefix = prefix.map(shorten);
     let details = AuditDetails { target_name: name_target(state, &target), ..AuditDetails::default() }.into();
     let may_change_settings = matches!(command.authority(), Authority::Person(Right::Admin, _))
-        || matches!(command, Command::UpdateLinkedRepo(_));
+        || matches!(command, Command::UpdateLinkedRepo(_) | Command::CopyEnvironments(_));
     let compares = may_change_settings && state.release.has(Capability::AuditedSettings);
     Some(AuditDraft {
         record: AuditRecord { at: state.now, actor, action, repo, prefix, target, refusal, details },
@@ -133,6 +134,9 @@ fn other_actor(state: &ClusterState, command: &Command) -> Option<Actor> {
         Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
         Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
             named(format!("connection:{}", state.repo_status(update.repo).link?.connection))
+        }
+        Command::CopyEnvironments(copy) => {
+            named(format!("connection:{}", state.repo_status(copy.repo).link?.connection))
         }
         Command::RecordJobSecrets(record) => named(format!("node:{}", state.member_name(record.node)?)),
         Command::CreateLocalToken(create) => {
@@ -231,6 +235,10 @@ fn describe<'a>(
         C::StoreVariable(store) => ("variable.put", store.scope.qualify(&store.name)),
         C::DeleteVariable(delete) => ("variable.remove", delete.scope.qualify(&delete.name)),
         C::PutEnvironment(put) => ("environment.put", describe_environment(state, put)),
+        C::CopyEnvironments(copy) if !copy.environments.is_empty() => {
+            let all = Vec::from_iter(copy.environments.iter().map(|put| describe_environment(state, put)));
+            ("environment.put", all.join("; "))
+        }
         C::RemoveEnvironment(remove) => ("environment.remove", remove.name.clone()),
         C::RemoveCaches(remove) => ("cache.remove", format!("{} {}", remove.scope, remove.key_prefix)),
         C::PutRule(put) => ("notification.put", split_rule_name(&put.name).1.to_owned()),

@@ -136,6 +136,7 @@ fn link(cluster: &mut Cluster) {
         access: ForgeAccess::default(),
         expected_version: Some(repo.version),
         disabled_workflows: Vec::new().into(),
+        environments: None.into(),
         shadow: None.into(),
     };
     cluster.apply_by(super::ADMIN, enable.into());

@@ -327,6 +327,7 @@ pub(super) fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
 /// Returns the annotations of each job's last attempt that name a file. GitHub accepts no others.
 fn annotations(state: &ClusterState, id: RunId) -> Vec<Annotation> {
     let attempts = state.jobs_of(id).filter_map(|(job_id, job)| state.attempts.get(&job.attempt_id(job_id)));
-    let all = attempts.flat_map(|attempt| attempt.annotations.iter());
-    all.filter(|annotation| !annotation.file.is_empty()).take(MAX_CHECK_ANNOTATIONS).cloned().collect()
+    let all = attempts.flat_map(|attempt| attempt.annotations.iter().map(move |one| (attempt, one)));
+    let sent = all.filter(|(_, one)| !one.file.is_empty()).take(MAX_CHECK_ANNOTATIONS);
+    sent.map(|(attempt, one)| quotes::annotation(state, id, attempt, one)).collect()
 }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use cluster_state::ClusterState;
 use cluster_state::options::QUOTE_FAILURES;
 use common::text::{one_line, shorten};
-use domain::{FailureExcerpt, Job, JobId, Outcome, RunId};
+use domain::{Annotation, Attempt, FailureExcerpt, Job, JobId, Outcome, RunId};
 
 use super::subject::Subject;
 
@@ -33,6 +33,24 @@ fn may_quote(state: &ClusterState, id: RunId) -> bool {
             // If no webhook has said, only a forge without TLS is taken to be closed to the public.
             None => was_private.unwrap_or_else(|| repo.clone_url.starts_with("http://")),
         },
+    }
+}
+
+/// Returns an annotation as the forge may get it. Its text is a line of the log.
+pub(super) fn annotation(
+    state: &ClusterState,
+    run: RunId,
+    attempt: &Attempt,
+    own: &Annotation,
+) -> Annotation {
+    let step = attempt.steps.get(usize::from(own.step)).filter(|step| step.outcome.is_some());
+    if may_quote(state, run) && state.had_no_secret_until(attempt, step.map(|step| step.finished_at)) {
+        return own.clone();
+    }
+    Annotation {
+        message: "Read this message in the job's log.".to_owned(),
+        title: String::new(),
+        ..own.clone()
     }
 }
 

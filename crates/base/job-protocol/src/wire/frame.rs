@@ -51,6 +51,8 @@ pub enum FrameKind {
         /// `Cancelled` or `TimedOut`.
         outcome: Outcome,
     },
+    /// A line of a background step that may be an `add-mask`. It comes at once, and again with that step's output.
+    Mask(Vec<u8>),
 }
 
 /// An entry of the spool.
@@ -85,6 +87,7 @@ impl Frame {
                 body.extend(bytes);
             }
             FrameKind::Stopping { outcome } => body.extend([5, *outcome as u8]),
+            FrameKind::Mask(line) => tagged(&mut body, 6, line),
         }
         let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
         out.extend((body.len() as u32).to_le_bytes());
@@ -130,6 +133,7 @@ impl Frame {
             },
             4 => FrameKind::File { file: r.file()?, bytes: r.rest().to_vec() },
             5 => FrameKind::Stopping { outcome: r.outcome()? },
+            6 => FrameKind::Mask(r.rest().to_vec()),
             _ => return Err(Error::Malformed("unknown kind of frame")),
         };
         r.end()?;
@@ -182,6 +186,7 @@ mod tests {
             FrameKind::OrderStarted { order: 1 << 20 },
             FrameKind::File { file: 4, bytes: b"a=b".to_vec() },
             FrameKind::Stopping { outcome: Outcome::TimedOut },
+            FrameKind::Mask(b"::add-mask::x".to_vec()),
             over,
         ];
         for kind in kinds {

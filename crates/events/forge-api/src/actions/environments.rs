@@ -19,7 +19,18 @@ pub struct ForgeEnvironment {
     pub refs: RefRule,
     /// Whether an App decides about its deployments.
     pub has_custom_rules: bool,
-    pub values: ActionsValues,
+}
+
+impl ForgeEnvironment {
+    #[must_use]
+    pub fn needs_approval(&self) -> bool {
+        self.reviewers.is_some() || self.has_custom_rules
+    }
+
+    #[must_use]
+    pub fn has_rules(&self) -> bool {
+        self.needs_approval() || self.wait_minutes > 0 || self.refs != RefRule::Any
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +49,8 @@ pub enum Reviewer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RefRule {
     Any,
-    ProtectedBranches,
+    /// The full refs that are protected now.
+    ProtectedBranches(Vec<String>),
     /// Patterns of full refs.
     Listed(Vec<String>),
 }
@@ -64,20 +76,30 @@ impl ForgeApi<'_> {
             if_found(self.actions_list(&base, "environments").await)?.unwrap_or_default();
         let mut all = Vec::new();
         for one in listed {
-            all.push(
-                self.environment(&format!("{base}environments/{}/", encode_segment(&one.name)), one).await?,
-            );
+            all.push(self.environment(repo, one).await?);
         }
         Ok(all)
     }
 
-    async fn environment(&self, base: &str, listed: Listed) -> Result<ForgeEnvironment, Error> {
+    pub async fn environment_values(&self, repo: &ForgeRepo, name: &str) -> Result<ActionsValues, Error> {
+        let mut values = ActionsValues::default();
+        self.add_values(&self.environment_path(repo, name)?, &mut values).await?;
+        Ok(values)
+    }
+
+    fn environment_path(&self, repo: &ForgeRepo, name: &str) -> Result<String, Error> {
+        Ok(format!("{}/environments/{}/", self.repo_path(&repo.full_name)?, encode_segment(name)))
+    }
+
+    async fn environment(&self, repo: &ForgeRepo, listed: Listed) -> Result<ForgeEnvironment, Error> {
+        let base = self.environment_path(repo, &listed.name)?;
         let purpose = format!("read the rules of the environment {:?}", listed.name);
         let rule = |kind: &str| listed.protection_rules.iter().find(|rule| rule["type"] == kind);
         let review = rule("required_reviewers");
         let policy = &listed.deployment_branch_policy;
         let refs = if policy["protected_branches"] == true {
-            RefRule::ProtectedBranches
+            let protected = self.refs(repo).await?.into_iter().filter(|one| one.is_protected);
+            RefRule::ProtectedBranches(protected.map(|one| one.git_ref).collect())
         } else if policy["custom_branch_policies"] == true {
             let path = format!("{base}deployment-branch-policies");
             let all: Vec<Value> = self.pages(&purpose, &path).in_field("branch_policies").all().await?;
@@ -94,8 +116,6 @@ impl ForgeApi<'_> {
         };
         let custom: Option<Value> =
             if_found(self.json(Call::get(&purpose, &format!("{base}deployment_protection_rules"))).await)?;
-        let mut values = ActionsValues::default();
-        self.add_values(base, &mut values).await?;
         Ok(ForgeEnvironment {
             wait_minutes: rule("wait_timer")
                 .and_then(|rule| rule["wait_timer"].as_u64()?.try_into().ok())
@@ -106,7 +126,6 @@ impl ForgeApi<'_> {
             prevents_self_review: review.is_some_and(|rule| rule["prevent_self_review"] == true),
             refs,
             has_custom_rules: custom.is_some_and(|rules| rules["total_count"].as_u64() > Some(0)),
-            values,
             name: listed.name.clone(),
         })
     }

@@ -23,6 +23,10 @@ pub enum LfsError {
     TooLarge { files: usize, bytes: u64 },
     #[error("large files can only be fetched over http or https, but the repository's URL is {url}")]
     NotHttp { url: String },
+    #[error(
+        "cannot fetch those of the submodule {origin}; remove `lfs: true`, and run `git lfs pull` in a step"
+    )]
+    OfSubmodule { origin: String },
     #[error(".lfsconfig: {0}")]
     Config(ConfigFileError),
     #[error(".lfsconfig: invalid URL: {0}")]

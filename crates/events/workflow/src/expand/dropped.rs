@@ -30,7 +30,8 @@ impl Check {
 
 /// The events by which a branch is tested.
 struct BranchEvents<'a> {
-    push: TriggerEvent<'a>,
+    /// None for a fork, whose pushes never arrive.
+    push: Option<TriggerEvent<'a>>,
     request: Option<TriggerEvent<'a>>,
 }
 
@@ -44,7 +45,7 @@ impl BranchEvents<'_> {
 
         let opening = self.request.map(|request| TriggerEvent { action: "opened", ..request });
         Check {
-            tests_commit: self.request.iter().chain([&self.push]).any(|event| starts(event, &workflow)),
+            tests_commit: self.request.iter().chain(&self.push).any(|event| starts(event, &workflow)),
             runs_at_opening: opening.is_some_and(|event| starts(&event, &workflow)),
             job_ids: workflow.jobs.iter().map(|job| job.id.value.clone()).collect(),
         }
@@ -76,7 +77,8 @@ pub fn dropped_workflows(
     let push =
         TriggerEvent { event: EventKind::Push.as_str(), git_ref: &head_ref, changed, ..Default::default() };
     let request = TriggerEvent { event: event.kind.as_str(), action: &action, git_ref: &base_ref, ..push };
-    let events = BranchEvents { push, request: is_request.then_some(request) };
+    let is_own_branch = !event.has_foreign_head();
+    let events = BranchEvents { push: is_own_branch.then_some(push), request: is_request.then_some(request) };
 
     // A workflow that has run before has work of its own, so it is no other's successor.
     let mut successors = Vec::new();

@@ -57,6 +57,8 @@ pub struct StepOrder {
     pub timeout_ms: u64,
     /// True if this is the job's last order, whatever its outcome.
     pub last: bool,
+    /// True if the step's condition would still hold after a cancel, as with `always()`.
+    pub outlasts_cancel: bool,
     pub mode: Mode,
     pub what: StepWork,
 }

@@ -79,14 +79,14 @@ impl StepSequencer {
             ActionResolution::Unknown(question) => return Ok(Some(NextAction::Read(question))),
             ActionResolution::Known(late) => late,
         };
+        let outlasts_cancel =
+            e.condition(&step.condition, graph::StepStatus { cancelled: true, ..status }) == Ok(true);
         let mut used = None;
         let mut shown = None;
         let action = late.as_ref().unwrap_or(&step.action);
         let mut what = match action {
             Action::Wait { steps, cancel } => return Ok(self.wait(steps, *cancel, may_fail)),
             Action::Composite { path, inputs, steps, outputs, source } => {
-                let lasting =
-                    e.condition(&step.condition, graph::StepStatus { cancelled: true, ..status }) == Ok(true);
                 e.contexts = action_contexts(&e.contexts, source.as_ref());
                 let inputs = e.variables("with", &without_overridden(inputs))?;
                 if !self.setup_allows(|scope, path| scope.admits_inputs(path, &inputs)) {
@@ -104,7 +104,7 @@ impl StepSequencer {
                     limit_ms: own_limit,
                     ends_at: None,
                     may_fail,
-                    runs_after_cancel: lasting,
+                    runs_after_cancel: outlasts_cancel,
                 };
                 self.report_started(self.top_level_index());
                 self.levels.push(StepFrame::new(steps, Some(action)));
@@ -177,6 +177,7 @@ impl StepSequencer {
             open.logged_script = shown;
             for order in [&mut open.order, order] {
                 order.last = last;
+                order.outlasts_cancel = outlasts_cancel;
                 order.mode = if detaches { Mode::Detach } else { Mode::Foreground };
             }
         }

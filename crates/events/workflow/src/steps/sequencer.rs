@@ -385,6 +385,7 @@ impl StepSequencer {
             stopping: self.stopped.is_some(),
             timeout_ms,
             last: false,
+            outlasts_cancel: false,
             mode: Mode::Foreground,
             what,
         };

@@ -13,14 +13,34 @@ use git::{Error, Mirrors};
 use workflow::{NoFiles, RunIdsAndEncoding, Spec, contexts, stack};
 
 use super::failure::{ExpansionError, failed_run};
-use super::merging;
+use super::runs::WorkflowSet;
 use super::sources::WorkflowSources;
-use crate::isolation::tasks::{FindDropped, WorkflowFiles};
+use super::{merging, unstarted};
+use crate::isolation::tasks::{Expand, FindDropped, WorkflowFiles};
 use crate::run_factory::RunFactory;
+
+/// Adds the workflows that the base has, and that the event's branch hides or drops.
+pub(super) async fn add_missing_workflows(
+    state: &ClusterState,
+    sources: &WorkflowSources,
+    delivery: &Delivery,
+    set: &mut WorkflowSet,
+) -> Result<(), ExpansionError> {
+    let mirrors = &sources.mirrors;
+    let Expand { event, files, .. } = &set.task;
+    let commit = set.commit_files.commit();
+    let Some(base) = base_with_other_workflows(mirrors, delivery.repo, event, commit).await? else {
+        return Ok(());
+    };
+
+    set.unstarted = unstarted::hidden_by_pull_request(mirrors, delivery.repo, event, &base, commit).await?;
+    set.dropped = find(state, sources, delivery, event, &base, files).await?;
+    Ok(())
+}
 
 /// Returns the commit at which the event's branch has left its base, if the branch has changed or removed a workflow
 /// since. `commit` is where the event's workflows are read.
-pub(super) async fn base_with_other_workflows(
+async fn base_with_other_workflows(
     mirrors: &Mirrors,
     repo: RepoId,
     event: &Event,
@@ -43,7 +63,7 @@ pub(super) async fn base_with_other_workflows(
 }
 
 /// Returns the paths of the workflows that would test the event's commit by the files at `base`, and do not by `own`.
-pub(super) async fn find(
+async fn find(
     state: &ClusterState,
     sources: &WorkflowSources,
     delivery: &Delivery,

@@ -144,26 +144,10 @@ impl DeliveryReader<'_> {
         };
 
         let mut set = self.workflow_set(event, origin, loaded, &default_ref, ref_warning).await;
-        self.add_missing_workflows(&mut set).await?;
+        dropped::add_missing_workflows(self.state, self.sources, self.delivery, &mut set).await?;
         set.unstarted.extend(triggers.iter().flat_map(unstarted::beyond_limits));
         let event = set.task.event.clone();
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers, is_late })
-    }
-
-    /// Adds the workflows that the base has, and that the event's branch hides or drops.
-    async fn add_missing_workflows(&self, set: &mut WorkflowSet) -> Result<(), ExpansionError> {
-        let Self { state, sources, mirrors, delivery, .. } = *self;
-        let Expand { event, files, .. } = &set.task;
-        let commit = set.commit_files.commit();
-        let Some(base) = dropped::base_with_other_workflows(mirrors, delivery.repo, event, commit).await?
-        else {
-            return Ok(());
-        };
-
-        set.unstarted =
-            unstarted::hidden_by_pull_request(mirrors, delivery.repo, event, &base, commit).await?;
-        set.dropped = dropped::find(state, sources, delivery, event, &base, files).await?;
-        Ok(())
     }
 
     /// Reads the files for a warm-up, which is a run that only stores a snapshot of a branch's set-up for later

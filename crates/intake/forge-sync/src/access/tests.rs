@@ -90,6 +90,7 @@ fn enable(number: u64) -> EnableRepo {
         access: ForgeAccess::default(),
         expected_version: None,
         disabled_workflows: Vec::new().into(),
+        environments: None.into(),
         shadow: None.into(),
     }
 }

@@ -8,12 +8,14 @@ use cluster_state::ClusterState;
 use common::tasks::TaskBoard;
 use domain::{ConnectionKind, ConnectionSettings, LogIndex, Release, Reply};
 use fixtures::MockForge;
+use fixtures::mock_forge::Environment;
 use fixtures::wait::{LIMIT, until};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_store::replica::{Leadership, ProposeError, Replica};
 use secrets::{Purpose, Vault};
+use serde_json::json;
 use state_machine::{Apply as _, Command, Effect, Entry, PutConnection};
 use tokio::sync::{broadcast, watch};
 
@@ -221,4 +223,23 @@ async fn lost_first_list_is_made_up_for_before_further_repositories_are_enabled(
         });
         assert_eq!(Vec::from_iter(steps), ["enable", "list", "enable", "list"], "{fault:?}");
     }
+}
+
+#[tokio::test]
+async fn repository_of_the_last_release_gets_the_rules_of_its_environments_after_the_upgrade() {
+    let organization = Organization::with_repos(1);
+    let Organization { cluster, forge, repos, .. } = &organization;
+    let rules = json!([{ "type": "wait_timer", "wait_timer": 5 }]);
+    let description = json!({ "name": "production", "protection_rules": rules });
+    let production = Environment { description, ..Environment::default() };
+    forge.change_repo(repos[0], |repo| repo.actions.environments = vec![production]).unwrap();
+
+    Arc::make_mut(&mut cluster.state.lock()).release = Release::SIXTH;
+    organization.lead_during(organization.until_all_are_listed()).await;
+    assert!(cluster.state().environments.is_empty());
+
+    Arc::make_mut(&mut cluster.state.lock()).release = Release::current();
+    let has_timer =
+        async || cluster.state().environments.iter().any(|(_, one)| *one.wait_seconds == 300).then_some(());
+    organization.lead_during(until("production has its timer", has_timer)).await;
 }

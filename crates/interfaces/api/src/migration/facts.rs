@@ -1,11 +1,12 @@
 //! Reads all that a move depends on: the workflow files from git, and the rest from the forge.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use domain::RepoId;
 use expansion::isolation::tasks::SurveyedWorkflow;
 use forge_api::Error::{RateLimited, Unavailable};
-use forge_api::actions::{ActionsValues, ForgeEnvironment, RefRule};
+use forge_api::actions::{ActionsValues, ForgeEnvironment};
 use forge_api::{ForgeApi, ForgeRepo};
 use forge_sync::Server;
 use git::Source;
@@ -24,8 +25,8 @@ pub(crate) struct Facts {
     pub values: Option<ActionsValues>,
     /// None if the forge refuses to list them.
     pub environments: Option<Vec<ForgeEnvironment>>,
-    /// Full refs. Empty unless an environment is limited to them.
-    pub protected_branches: Vec<String>,
+    /// By the environment's name. Lacks those whose values the forge refuses to list.
+    pub environment_values: BTreeMap<String, ActionsValues>,
     /// By the workflow's path.
     pub last_run_numbers: Vec<(String, u64)>,
     pub warnings: Vec<String>,
@@ -50,9 +51,9 @@ impl Facts {
             );
         }
         facts.environments = facts.unless_refused(forge.environments(repo).await)?;
-        if facts.environments.iter().flatten().any(|one| one.refs == RefRule::ProtectedBranches) {
-            let protected = forge.refs(repo).await.or_problem()?.into_iter().filter(|one| one.is_protected);
-            facts.protected_branches = protected.map(|one| one.git_ref).collect();
+        for name in Vec::from_iter(facts.environments.iter().flatten().map(|one| one.name.clone())) {
+            let values = facts.unless_refused(forge.environment_values(repo, &name).await)?;
+            facts.environment_values.extend(values.map(|values| (name, values)));
         }
         facts.warnings.extend(super::protections::warnings(forge, repo).await?);
         let paths = Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone()));

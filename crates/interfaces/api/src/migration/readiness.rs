@@ -46,10 +46,9 @@ pub(crate) fn missing_secrets(to: &Destination<'_>, facts: &Facts) -> Vec<Missin
     let known = facts.values.as_ref().filter(|values| to.is_on_github || !values.secrets.is_empty());
     let of_repo = used.into_iter().filter(|name| known.is_none_or(|values| values.secrets.contains(*name)));
     let of_environments = facts
-        .environments
+        .environment_values
         .iter()
-        .flatten()
-        .flat_map(|one| one.values.secrets.iter().map(|name| (name, Some(&one.name))));
+        .flat_map(|(environment, values)| values.secrets.iter().map(move |name| (name, Some(environment))));
     let missing = of_repo
         .map(|name| (name, None))
         .chain(of_environments)

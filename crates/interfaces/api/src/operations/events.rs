@@ -192,7 +192,8 @@ impl EventFilter {
                 ChangeSubject::Job { job, .. } => {
                     queries.may_name(job.run.into()) && self.selects_repo(queries.run_repo(job.run))
                 }
-                ChangeSubject::Run { .. } | ChangeSubject::Node { .. } => true,
+                ChangeSubject::Run { run, .. } => !queries.is_hidden_run(run),
+                ChangeSubject::Node { .. } => true,
             }
     }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{Inactivity, ValueScope};
-use domain::{PersonId, Reply, RepoName, Right, Shadow, Subject};
+use domain::{PersonId, Reply, RepoName, Right, Subject};
 use forge_api::ForgeRepo;
-use forge_sync::Server;
+use forge_sync::{Enabling, Server};
 
 use crate::call::Call;
 use crate::context::Context;
@@ -96,7 +96,7 @@ endpoint!(EnableRepo => enable_repo);
 
 async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem> {
     let (server, repo) = open_repo(call).await?;
-    let mut enabled = enable(call, &server, &repo, None).await?;
+    let mut enabled = enable(call, &server, &repo, Enabling::WithForgeRules(None)).await?;
     let queries = call.queries();
     if queries.linked_repo(&server.name, repo.id).is_some_and(|id| queries.shadow(id).is_some()) {
         enabled
@@ -145,16 +145,15 @@ pub(super) async fn open_repo(call: &Context<'_>) -> Result<(Server, ForgeRepo),
     Ok((server, repo))
 }
 
-/// `shadow` applies only to a repository that is new.
 pub(crate) async fn enable(
     call: &Context<'_>,
     server: &Server,
     repo: &ForgeRepo,
-    shadow: Option<Shadow>,
+    how: Enabling,
 ) -> Result<RepoEnabled, Problem> {
     let is_enabled = || call.queries().linked_repo(&server.name, repo.id).is_some();
     let was_enabled = is_enabled();
-    let (command, mut warnings) = server.enable_command(repo, shadow).await.or_problem()?;
+    let (command, mut warnings) = server.enable_command(repo, how).await.or_problem()?;
     let (id, existed) = match call.propose_and_apply(command.into()).await {
         Ok(Reply::Repo { id, existed }) => (id, existed),
         Ok(other) => return Err(Problem::unexpected_reply(other)),

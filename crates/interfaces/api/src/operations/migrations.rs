@@ -2,7 +2,7 @@
 
 use domain::{ConnectionKind, RepoId, Shadow};
 use forge_api::ForgeRepo;
-use forge_sync::Server;
+use forge_sync::{Enabling, Server};
 use state_machine::SetShadow;
 use workflow::prerequisites::Prerequisite;
 
@@ -60,11 +60,11 @@ impl<'a, 'b> Migration<'a, 'b> {
 
     fn plan_copies(&mut self) -> Vec<Copy> {
         let queries = self.call.queries();
+        let id = self.id().unwrap_or(RepoId(0));
         let mut copier = Copier {
             queries: &queries,
-            connection: &self.server.name,
-            owner: self.repo.full_name.split('/').next().unwrap_or_default(),
-            id: self.id().unwrap_or(RepoId(0)),
+            rules: self.server.rule_copier(id, &self.repo),
+            id,
             copies: Vec::new(),
             warnings: Vec::new(),
         };
@@ -86,7 +86,8 @@ impl<'a, 'b> Migration<'a, 'b> {
             return Ok(Vec::new());
         }
         if active.is_none() {
-            let enabled = enable(call, &self.server, &self.repo, Some(wanted.unwrap_or_default())).await?;
+            let how = Enabling::ForMigration(wanted.unwrap_or_default());
+            let enabled = enable(call, &self.server, &self.repo, how).await?;
             self.facts.warnings.extend(enabled.warnings);
         }
         let id = self.id().ok_or_else(|| Problem::not_found("repository", &self.repo.full_name))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_state::ValueScope;
-use domain::{Labels, Person, PersonId, RepoId, Shadow};
+use domain::{Labels, RepoId, Shadow};
 
 use super::Queries;
 
@@ -30,10 +30,6 @@ impl Queries {
             .prefix_secrets
             .iter()
             .any(|((prefix, known), _)| **known == *name && repo_name.starts_with(&**prefix))
-    }
-
-    pub(crate) fn people(&self) -> impl Iterator<Item = (&PersonId, &Person)> {
-        self.state.people.iter()
     }
 
     pub(crate) fn offers_label(&self, label: &str) -> bool {

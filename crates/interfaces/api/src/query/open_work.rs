@@ -12,9 +12,7 @@ impl Queries {
     /// Returns the unfinished runs, newest first. Leaves out side runs. Cost: O(runs).
     pub fn open_runs(&self) -> impl Iterator<Item = RunId> {
         let open = self.state.runs.iter().rev().filter(|(id, run)| {
-            run.outcome.is_none()
-                && self.can_see(Subject::owner(run.repo))
-                && !self.state.purpose(**id).is_side_run()
+            run.outcome.is_none() && self.can_see_run(**id) && !self.state.purpose(**id).is_side_run()
         });
         open.map(|(id, _)| *id)
     }
@@ -59,7 +57,7 @@ impl Queries {
             .pending_deliveries
             .iter()
             .filter_map(|(id, ())| Some((*id, self.state.deliveries.get(id)?)));
-        all.filter(|(_, delivery)| self.can_see(Subject::Repo(delivery.repo)))
+        all.filter(|(id, _)| self.can_see(Subject::Delivery(*id)))
     }
 
     pub fn pending_delivery_count(&self) -> usize {

@@ -85,7 +85,16 @@ impl Client {
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        let marks = [ca_mark(addrs)?, CaMark::in_token(token.trim())];
+        Self::with_mark(addrs, token, ca, ca_mark(addrs)?)
+    }
+
+    pub(crate) fn with_mark(
+        addrs: &[String],
+        token: &str,
+        ca: Option<&Path>,
+        mark: Option<CaMark>,
+    ) -> Result<Self, Failure> {
+        let marks = [mark, CaMark::in_token(token.trim())];
         let mut addrs = base_urls(addrs, ca)?;
         if addrs.is_empty() {
             addrs = base_urls(&[DEFAULT_ADDR.to_owned()], ca)?;

@@ -34,6 +34,8 @@ pub enum Error {
         /// The workflow directory that a node would read in this checkout, if any.
         existing: Option<&'static str>,
     },
+    #[error("jobs cannot see your edits in the submodule {path}; commit and push them there, or stash them")]
+    EditedSubmodule { path: String },
     #[error(transparent)]
     Name(#[from] domain::ParseIdError),
     #[error("cannot read {}: {source}", path.display())]

@@ -124,8 +124,16 @@ async fn write_tree(
         let entry = format!("100644,{blob},{path}");
         git.run(&["update-index", "--cacheinfo", &entry]).await?;
     }
+    refuse_edited_submodules(&git).await?;
     let tree = git.run(&["write-tree"]).await?;
     Ok((git, tree))
+}
+
+/// A tree holds only the commit of a submodule, so the jobs would test its old code.
+async fn refuse_edited_submodules(git: &Git) -> Result<(), Error> {
+    let raw = git.run(&["diff-files", "--raw", "--ignore-submodules=untracked"]).await?;
+    let edited = raw.lines().find_map(|line| line.strip_prefix(":160000 ")?.split_once('\t'));
+    edited.map_or(Ok(()), |(_, path)| Err(Error::EditedSubmodule { path: path.to_owned() }))
 }
 
 /// Keeps the index's time. Git needs it to notice a file that changed within the second in which it was written.

@@ -112,10 +112,7 @@ impl Credentials {
     /// Writes the SSH key and known hosts where only the steps can read them. Returns the `ssh` command that
     /// uses both.
     async fn store(&self, ctx: &StepContext, files: &JobFiles, url: &CloneUrl) -> io::Result<String> {
-        let known_hosts = match self.known_hosts.is_empty() {
-            true => ctx.node.mirrors.host_keys(url).await?,
-            false => self.known_hosts.clone(),
-        };
+        let known_hosts = format!("{}\n{}", self.known_hosts, ctx.node.mirrors.host_keys(url).await?);
 
         // ssh refuses a key file whose last line has no line end.
         let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));

@@ -33,16 +33,13 @@ pub async fn write(step: &StepContext, files: &JobFiles, mut plan: CheckoutPlan)
     if let Some(containers) = machine.containers() {
         containers.speed_up_checkout(step, plan.own_repo, &mut checkout).await;
     }
-    let git::CheckoutReport { lines, warnings, remains } = git::checkout(checkout).await?;
+    let git::CheckoutReport { lines, remains } = git::checkout(checkout).await?;
     if let Some((containers, remains)) = machine.containers().zip(remains) {
         containers.keep_checkout(step, &plan, remains).await;
     }
 
     for line in lines {
         step.output.write_line(&line).await;
-    }
-    for warning in warnings {
-        step.output.warn(&warning).await;
     }
     if step.is_builder {
         let listed = CheckedOut::write(directories, workspace.clone(), path).await;

@@ -8,6 +8,7 @@ use containers::{Error as MachineError, Exit};
 use domain::Outcome;
 use faults::Point;
 use futures::StreamExt;
+use job_protocol::stopping::CLEANUP_MINUTES;
 use storage::logs::Stream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -64,6 +65,8 @@ struct FollowState {
     exit_deadline: Instant,
     /// Whether `exit_deadline` includes the time for the steps that clean up.
     has_time_to_clean_up: bool,
+    /// When a cancel began to wait for a step that outlasts it. The time to clean up counts from then.
+    spared_since: Option<Instant>,
     /// The delay before the next read of the spool. None while there is more data.
     poll_delay: Option<Duration>,
     node_steps: NodeSteps,
@@ -109,6 +112,7 @@ pub(super) async fn follow_machine(
         cause: None,
         exit_deadline: exit_deadline(running),
         has_time_to_clean_up: false,
+        spared_since: None,
         poll_delay: None,
         node_steps: NodeSteps::default(),
         lookups: LookupTask::default(),
@@ -139,6 +143,8 @@ pub(super) async fn follow_machine(
         }
         // A line for an init that has not started yet would be lost.
         let takes_shells = running.log.driver().is_some_and(|driver| driver.frame_times().is_some());
+        let takes_cancel =
+            state.cause.is_none() && !running.inputs.is_builder && !spares_step(running, &mut state);
         // The select is biased and the spool is read once per iteration, so that a job with endless output
         // can still be stopped.
         tokio::select! {
@@ -157,7 +163,7 @@ pub(super) async fn follow_machine(
                 state.fail(StopCause::Forced);
                 running.send_to_init(InitMessage::Kill);
             }
-            () = running.task.cancel.cancelled(), if state.cause.is_none() && !running.inputs.is_builder => {
+            () = running.task.cancel.cancelled(), if takes_cancel => {
                 state.cause = Some(StopCause::Cancelled);
                 // The init does not interrupt the steps that clean up, as after a restart or the job's time limit.
                 if !running.log.driver().is_some_and(StepDriver::is_stopping) {
@@ -296,6 +302,7 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     // Send orders only after reading the whole spool, which may show that an order was already sent before a
     // restart.
     let is_held = is_kept
+        || state.cause.is_none() && running.task.cancel.is_cancelled()
         || state.cause.is_none() && state.renewal.holds_steps(running).await
         || state.gate.holds(running, state.cause.as_ref()).await;
     if !is_held
@@ -352,6 +359,23 @@ fn stop_abandoned_step(running: &RunningAttempt, state: &mut FollowState) -> boo
     state.node_steps.is_stopping() || !state.output.1.is_empty()
 }
 
+/// Returns whether a cancel must wait for the running step. GitHub too lets a step go on if its condition still holds.
+fn spares_step(running: &RunningAttempt, state: &mut FollowState) -> bool {
+    if state.pausing.is_paused() || !running.log.driver().is_some_and(StepDriver::outlasts_cancel) {
+        return false;
+    }
+    if !running.task.cancel.is_cancelled() {
+        return true;
+    }
+
+    let since = *state.spared_since.get_or_insert_with(Instant::now);
+    since.elapsed() < Duration::from_secs(CLEANUP_MINUTES * 60) && !is_cancel_forced(running)
+}
+
+fn is_cancel_forced(running: &RunningAttempt) -> bool {
+    running.node.replica.view().is_cancel_forced(running.task.attempt.job.run)
+}
+
 /// Gives a job that has stopped its running steps the time to clean up, or ends it if it was cancelled by force.
 fn limit_cleanup(running: &RunningAttempt, state: &mut FollowState) {
     let Some(driver) = running.log.driver() else { return };
@@ -359,8 +383,7 @@ fn limit_cleanup(running: &RunningAttempt, state: &mut FollowState) {
         return;
     }
 
-    let is_forced = || running.node.replica.view().is_cancel_forced(running.task.attempt.job.run);
-    if driver.is_stopping() && driver.end.is_none() && is_forced() {
+    if driver.is_stopping() && driver.end.is_none() && is_cancel_forced(running) {
         state.abort_node_work();
         state.fail(StopCause::Forced);
         running.send_to_init(InitMessage::Kill);
@@ -370,7 +393,8 @@ fn limit_cleanup(running: &RunningAttempt, state: &mut FollowState) {
     // The init's report may be in the part of the spool that is still unread.
     let is_behind = state.poll_delay.is_none() && state.exit_deadline <= Instant::now();
     if !state.has_time_to_clean_up && (driver.is_stopping() || is_behind) {
-        let cleanup_deadline = Instant::now() + plan::max_cleanup_time(running.node.options.grace);
+        let start = state.spared_since.unwrap_or_else(Instant::now);
+        let cleanup_deadline = start + plan::max_cleanup_time(running.node.options.grace);
         state.exit_deadline = state.exit_deadline.max(cleanup_deadline);
         state.has_time_to_clean_up = true;
     }

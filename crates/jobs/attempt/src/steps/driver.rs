@@ -178,6 +178,11 @@ impl StepDriver {
         self.stopping
     }
 
+    /// Returns whether a step is running that a cancel must let finish.
+    pub(crate) fn outlasts_cancel(&self) -> bool {
+        self.started && !self.stopping && self.order.as_ref().is_some_and(|order| order.outlasts_cancel)
+    }
+
     pub(crate) fn annotations(&self) -> Vec<Annotation> {
         self.sequencer.annotations().to_vec()
     }
@@ -214,7 +219,7 @@ impl StepDriver {
         self.first_frame_at.get_or_insert(self.last_frame_at);
         self.sequencer.set_time(self.last_frame_at.0.saturating_sub(self.paused_ms));
         match frame.kind {
-            FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
+            FrameKind::Stdout(_) | FrameKind::Stderr(_) | FrameKind::Mask(_) => {}
             FrameKind::OrderStarted { order } => {
                 if self.order.as_ref().is_some_and(|open| open.number == order) {
                     self.check_expected_step(frame.step);

@@ -281,6 +281,18 @@ mod tests {
     }
 
     #[test]
+    fn secret_is_recognized_in_the_trace_of_a_comparison() {
+        for (secret, locale) in
+            [("hunter2Tok3n", "C"), ("Grüße, it's $x", "C"), ("Grüße, it's $x", "C.UTF-8")]
+        {
+            let mut bash = Command::new("bash");
+            bash.args(["-xc", "[[ x == \"$S\" ]]"]).env("S", secret).env("LC_ALL", locale);
+            let printed = bash.output().unwrap().stderr;
+            assert!(!ends(&known(&[secret]), &printed).is_empty(), "{}", printed.escape_ascii());
+        }
+    }
+
+    #[test]
     fn secrets_are_recognized_as_shells_print_them() {
         let scripts = ["set -x; : \"$S\"", "set -x; : \"--key=$S \"", "set -x; T=$S", "set", "export -p"];
         let of_bash = ["printf %q \"$S\"", "declare -p S", "echo \"${S@Q}\""];

@@ -51,6 +51,7 @@ pub(super) fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
         let json = &quoted[1..quoted.len() - 1];
         forms.extend([json.to_owned(), ascii_json(json)].map(String::into_bytes));
         forms.extend(shell_forms(text).map(String::into_bytes));
+        forms.extend(pattern_forms(text));
         forms.extend(UNESCAPED_IN_URLS.map(|kept| percent_encode(text, kept)));
         let xml = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
         forms.push(xml.clone().into_bytes());
@@ -107,6 +108,12 @@ fn shell_forms(text: &str) -> impl Iterator<Item = String> {
         with_c_escapes(text, |one| one.is_control() || !one.is_ascii()),
     ];
     in_single_quotes.into_iter().chain(others).filter(|form| !form.is_empty())
+}
+
+/// bash traces the right side of `[[ a == "$b" ]]` with a backslash before each character, or before each byte.
+fn pattern_forms(text: &str) -> [Vec<u8>; 2] {
+    let by_character = String::from_iter(text.chars().flat_map(|one| ['\\', one]));
+    [by_character.into_bytes(), text.bytes().flat_map(|byte| [b'\\', byte]).collect()]
 }
 
 fn quote_like_dash(text: &str) -> String {

@@ -123,6 +123,8 @@ pub struct RepoLink {
     /// Pushes up to this time are known to have arrived.
     pub pushes_checked_until: Timestamp,
     pub is_archived: SinceFormat<4, bool>,
+    /// True once the rules of its environments were copied from the forge. Later changes here are the team's own.
+    pub has_forge_rules: SinceFormat<7, bool>,
 }
 
 /// The ways in which the cluster and a repository's forge talk to each other.

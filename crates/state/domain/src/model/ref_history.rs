@@ -251,6 +251,28 @@ impl RefHistory {
         known.unwrap_or(if is_return { MoveNews::Return } else { MoveNews::Move })
     }
 
+    /// Returns whether a webhook creates a tag that has been gone since its last move. `is_recognized` says whether
+    /// another copy of a delivery's webhook would still be known by its id.
+    #[must_use]
+    pub fn is_tag_recreated_by(
+        &self,
+        event: &Event,
+        source: MoveSource,
+        is_recognized: impl Fn(DeliveryId) -> bool,
+    ) -> bool {
+        let creates_tag = RefClass::from_name(&event.git_ref) == RefClass::Tag
+            && event.kind == EventKind::Push
+            && event.before.is_empty()
+            && !event.is_build_request();
+        let was_gone = self.newest().is_some_and(|step| step.presence != RefPresence::Present);
+        // A list may have lacked the tag by mistake, so the webhook must not be a late one of an earlier move.
+        let may_belong_to = |step: &RefStep| match step.webhook {
+            None => step.is_found && *step.commit == *event.commit,
+            known => known == source.webhook() && !step.delivery.is_some_and(&is_recognized),
+        };
+        creates_tag && was_gone && source.webhook().is_some() && !self.steps.iter().any(may_belong_to)
+    }
+
     /// Recognizes the newest move by its two commits, whatever the body of the webhook is.
     #[must_use]
     pub fn match_newest_move(&self, event: &Event) -> Option<MoveNews> {

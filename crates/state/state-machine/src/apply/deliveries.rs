@@ -213,7 +213,7 @@ impl AcceptDelivery {
     }
 
     /// Returns whether this is a new move of the ref, although the delivery `earlier` had the same body. That
-    /// happens when someone moves a branch back and forth.
+    /// happens when someone moves a branch back and forth, or pushes a deleted tag again.
     fn moves_ref_again(
         &self,
         context: &ApplyContext<'_>,
@@ -227,6 +227,9 @@ impl AcceptDelivery {
         }
         // A list shows where the ref is now. Unlike a webhook, it cannot be an old report that was sent again.
         if source == MoveSource::List {
+            return true;
+        }
+        if context.state.recreates_tag(self.repo, event, source, context.state.now) {
             return true;
         }
 

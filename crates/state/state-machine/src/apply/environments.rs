@@ -1,6 +1,6 @@
 //! Adds, changes and removes the environments of repositories.
 
-use cluster_state::{ValueScope, environment_key};
+use cluster_state::{ClusterState, ValueScope, environment_key};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
     Capability, Environment, Principal, Refusal, Reply, RepoId, Right, SinceFormat, Subject, check_refs,
@@ -30,6 +30,18 @@ pub struct PutEnvironment {
     pub reviewers: SinceFormat<3, Option<Vec<Principal>>>,
 }
 
+impl PutEnvironment {
+    fn check_fields(&self) -> Result<(), Refusal> {
+        check_name("name", &self.name)?;
+        check_refs(self.refs.as_deref().unwrap_or_default()).map_err(|why| invalid("refs", why))?;
+        if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
+            return Err(invalid("wait_seconds", "the limit is 30 days"));
+        }
+        limits::check_list(self.reviewers.as_deref().unwrap_or_default())
+            .map_err(|why| invalid("reviewers", why))
+    }
+}
+
 impl ApplyCommand for PutEnvironment {
     const ADDS_WORK: bool = true;
 
@@ -42,13 +54,7 @@ impl ApplyCommand for PutEnvironment {
         if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
-        check_name("name", name)?;
-        check_refs(self.refs.as_deref().unwrap_or_default()).map_err(|why| invalid("refs", why))?;
-        if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
-            return Err(invalid("wait_seconds", "the limit is 30 days"));
-        }
-        limits::check_list(self.reviewers.as_deref().unwrap_or_default())
-            .map_err(|why| invalid("reviewers", why))?;
+        self.check_fields()?;
         let id = environment_key(repo, name);
         let count = context.state.environments_of(repo).count();
         if count >= limits::MAX_ENVIRONMENTS && !context.state.environments.contains(&id) {
@@ -77,6 +83,54 @@ impl ApplyCommand for PutEnvironment {
         }
         context.shorten_wait_timers();
         context.release_jobs_needing_no_review();
+        Ok(Reply::Done)
+    }
+}
+
+/// Gives an enabled repository the rules of its environments in the forge, once. An environment that has rules here
+/// keeps them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyEnvironments {
+    pub repo: RepoId,
+    pub environments: Vec<PutEnvironment>,
+}
+
+impl CopyEnvironments {
+    /// Refuses all environments if one cannot be stored.
+    pub(super) fn check(&self, state: &ClusterState) -> Result<(), Refusal> {
+        self.environments.iter().try_for_each(PutEnvironment::check_fields)?;
+
+        let is_new =
+            |put: &&PutEnvironment| !state.environments.contains(&environment_key(self.repo, &put.name));
+        let count =
+            state.environments_of(self.repo).count() + self.environments.iter().filter(is_new).count();
+        if count > limits::MAX_ENVIRONMENTS {
+            let why = format!("there would be {count}, and the limit is {}", limits::MAX_ENVIRONMENTS);
+            return Err(invalid("environments", why));
+        }
+        Ok(())
+    }
+}
+
+impl ApplyCommand for CopyEnvironments {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let repo = self.repo;
+        let link = context.state.repo_links.get(&repo).ok_or_else(|| not_found("repository", repo))?;
+        if *link.has_forge_rules {
+            return Ok(Reply::Done);
+        }
+
+        self.check(context.state)?;
+        for put in &self.environments {
+            if !context.state.has_environment_rules(repo, &put.name) {
+                PutEnvironment { repo, ..put.clone() }.apply(context)?;
+            }
+        }
+        context.state.repo_links.update(&repo, |link| link.has_forge_rules = true.into());
         Ok(Reply::Done)
     }
 }

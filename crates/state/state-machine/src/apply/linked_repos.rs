@@ -11,7 +11,9 @@ use domain::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, PutRepo, changed_meanwhile};
+use super::{
+    ApplyCommand, ApplyContext, ApplyResult, CopyEnvironments, PutEnvironment, PutRepo, changed_meanwhile,
+};
 use crate::{Authority, SwitchRepo};
 
 /// Registers a repository of a connection with the default settings. A repository that was registered by hand
@@ -33,6 +35,8 @@ pub struct EnableRepo {
     pub disabled_workflows: SinceFormat<4, Vec<Arc<str>>>,
     /// Puts a new repository in shadow before it can start a run.
     pub shadow: SinceFormat<4, Option<Shadow>>,
+    /// Copies the forge's rules before a job can deploy. With None, the leader copies them later.
+    pub environments: SinceFormat<7, Option<Vec<PutEnvironment>>>,
 }
 
 impl ApplyCommand for EnableRepo {
@@ -68,6 +72,12 @@ impl ApplyCommand for EnableRepo {
             ));
         }
         let id = known.unwrap_or(self.id);
+        let copy =
+            (*self.environments).clone().map(|environments| CopyEnvironments { repo: id, environments });
+        if let Some(copy) = &copy {
+            copy.check(context.state)?;
+        }
+
         if known.is_none() {
             self.registration(context.state.preset()).apply(context)?;
             for path in self.disabled_workflows.iter().filter(|path| path.len() <= MAX_NAME_BYTES) {
@@ -82,8 +92,8 @@ impl ApplyCommand for EnableRepo {
         }
         let now = context.state.now;
         let fence = context.fence;
-        let pushes_checked_until =
-            context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
+        let old_link = context.state.repo_links.get(&id);
+        let pushes_checked_until = old_link.map_or(now, |link| link.pushes_checked_until);
         let forge_id = facts.id;
         let is_public = facts.is_public;
         let link = RepoLink {
@@ -93,6 +103,7 @@ impl ApplyCommand for EnableRepo {
             is_missing: false,
             pushes_checked_until,
             is_archived: facts.is_archived,
+            has_forge_rules: old_link.map(|link| link.has_forge_rules).unwrap_or_default(),
         };
         let is_new_link = context.state.repo_links.insert(id, link).is_none();
         context.state.linked_repos.insert(key, Some(id));
@@ -110,6 +121,9 @@ impl ApplyCommand for EnableRepo {
             context.state.repos.update(&id, |repo| {
                 repo.trust.submodules.get_or_insert_default().retain(|path| !path.ends_with('*'))
             });
+        }
+        if let Some(copy) = copy {
+            copy.apply(context)?;
         }
         if let Some(person) = person {
             context.make_maintainer(person, id);

@@ -40,6 +40,11 @@ impl RunQueries {
         }
     }
 
+    /// Returns whether the run exists, and the caller may not see it.
+    pub(crate) fn is_hidden_run(&self, run: RunId) -> bool {
+        self.state.runs.contains(&run) && !self.can_see_run(run)
+    }
+
     pub fn has_right_for_run(&self, right: Right, run: RunId) -> bool {
         self.has_right(right, Subject::Run(run))
     }
@@ -50,11 +55,11 @@ impl RunQueries {
     }
 
     pub fn delivery(&self, id: DeliveryId) -> Option<&Delivery> {
-        self.state.deliveries.get(&id).filter(|delivery| self.can_see(Subject::Repo(delivery.repo)))
+        self.state.deliveries.get(&id).filter(|_| self.can_see(Subject::Delivery(id)))
     }
 
     pub fn run(&self, id: RunId) -> Option<&Run> {
-        self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
+        self.state.runs.get(&id).filter(|_| self.can_see_run(id))
     }
 
     /// Returns `REPO#NUMBER`, or the id of a run that has no such name.

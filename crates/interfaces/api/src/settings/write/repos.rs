@@ -6,6 +6,7 @@ use clock::now;
 use cluster_state::ForgeFacts;
 use cluster_state::options::ROOTLESS_DOCKER;
 use domain::{ForgeAccess, RepoId, Right, Sealed, Shadow, is_same_source};
+use forge_sync::Enabling;
 use git::CloneUrl;
 use serde_json::Value;
 use state_machine::{Command, EnableRepo, SetPublic, SetShadow, SwitchRepo, SwitchWorkflow};
@@ -169,7 +170,8 @@ impl Writer<'_> {
         }
         self.call.api.check_can_seal()?;
         if self.destination == Destination::Cluster {
-            let enabled = forge_repos::enable(self.call, server, &found, shadow(values)).await?;
+            let how = Enabling::WithForgeRules(shadow(values));
+            let enabled = forge_repos::enable(self.call, server, &found, how).await?;
             self.warn(key, enabled.warnings);
             self.advance_to(self.call.queries());
             return Ok(());
@@ -182,6 +184,7 @@ impl Writer<'_> {
             access: ForgeAccess::default(),
             expected_version: self.queries.find_repo(&name).map(|(_, repo)| repo.version),
             disabled_workflows: Vec::new().into(),
+            environments: None.into(),
             shadow: shadow(values).into(),
             facts: ForgeFacts {
                 id: found.id,

@@ -152,6 +152,11 @@ impl SpoolCopier {
                 wire::FrameKind::Stderr(output) => {
                     self.add_output(&mut batch, at, step, Stream::Stderr, output)?
                 }
+                wire::FrameKind::Mask(line) => {
+                    let command = self.filter.as_mut().and_then(|filter| filter.mask_early(&line));
+                    batch.commands.extend(command.map(|command| (batch.progress.spool_read, command)));
+                    self.check_masking()?;
+                }
                 wire::FrameKind::OrderStarted { .. } => {
                     self.copy_event(&mut batch, frame, &mut events)?;
                     // Return early, so that the caller can report the step's start before its output is copied.
@@ -291,7 +296,10 @@ impl SpoolCopier {
             return Ok(None);
         };
 
-        let is_output = matches!(frame.kind, wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_));
+        let is_output = matches!(
+            frame.kind,
+            wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_) | wire::FrameKind::Mask(_)
+        );
         let counts_as_event = !is_output && !is_file_chunk(&frame.kind);
         let max_events = self.limits.events;
         if counts_as_event && progress.events >= max_events {

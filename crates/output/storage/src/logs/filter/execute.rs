@@ -128,6 +128,16 @@ impl Filter {
         self.unmasked = self.unmasked.take().or(why);
     }
 
+    /// Executes a background step's line ahead of its output, if it is an `add-mask`. Returns the command to store.
+    pub(in crate::logs) fn mask_early(&mut self, line: &[u8]) -> Option<Command> {
+        let line = String::from_utf8_lossy(line);
+        let Command::Mask(secret) = commands::parse(line.trim_end_matches(['\r', '\n']))? else {
+            return None;
+        };
+        self.add_mask(&secret);
+        Some(Command::Mask(secret))
+    }
+
     /// Masks a secret of the node's, which does not count among those that the job may add.
     pub(in crate::logs) fn add_own_mask(&mut self, secret: &str) {
         let of_job = std::mem::take(&mut self.added_masks);

@@ -152,13 +152,15 @@ impl RunQueries {
             Some(repo) => vec![repo],
             None if self.can_see(Subject::AdHocJobs) => {
                 let runs = self.state.runs.range((Bound::Unbounded, end)).rev();
-                return Box::new(
-                    runs.map(move |(id, run)| (*id, self.can_see(Subject::owner(run.repo)).then_some(run))),
-                );
+                return Box::new(runs.map(move |(id, run)| (*id, self.can_see_run(*id).then_some(run))));
             }
             None => self.state.repos.iter().map(|(id, _)| *id).collect(),
         };
         let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
-        Box::new(self.state.runs_of(visible, end).map(|(id, run)| (id, Some(run))))
+        Box::new(
+            self.state
+                .runs_of(visible, end)
+                .map(|(id, run)| (id, (!run.event.is_trial() || self.can_see_run(id)).then_some(run))),
+        )
     }
 }
