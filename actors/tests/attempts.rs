@@ -70,19 +70,6 @@ async fn process_that_ignores_a_cancel_is_killed_and_its_always_steps_run() {
 }
 
 #[tokio::test]
-async fn mask_of_a_background_step_holds_before_it_is_joined() {
-    // The pipe holds less than this, so the command has been read when the file appears.
-    let script = "echo ::add-mask::hunter2; yes | head -c 200000; echo hunter2 > new; mv new token";
-    let login = domain::StepSpec { background: true.into(), ..run(script) };
-    let steps = vec![login, run("until [ -e token ]; do sleep 0.05; done; echo got $(cat token)")];
-    let rig = Rig::new(Kind::Processes, 142, &spec(steps));
-
-    assert_eq!(rig.begin(false).end().await.outcome, Outcome::Succeeded);
-    let output = rig.output().await.replace("y\n", "");
-    assert!(output.contains("got ***") && !output.contains("hunter2"), "{output}");
-}
-
-#[tokio::test]
 async fn cancel_lets_a_running_step_with_always_finish() {
     let always = |script| domain::StepSpec { condition: "always()".to_owned(), ..run(script) };
     let steps =

@@ -179,6 +179,19 @@ async fn job_environment_error_fails_without_a_container() {
 }
 
 #[tokio::test]
+async fn mask_of_a_background_step_holds_before_it_is_joined() {
+    // The pipe holds less than this, so the command has been read when the file appears.
+    let script = "echo ::add-mask::hunter2; yes | head -c 200000; echo hunter2 > new; mv new token";
+    let login = StepSpec { background: true.into(), ..run(script) };
+    let steps = vec![login, run("until [ -e token ]; do sleep 0.05; done; echo got $(cat token)")];
+    let rig = Rig::new(Kind::Processes, 142, &job(steps));
+
+    assert_eq!(rig.finish().await.outcome, Outcome::Succeeded);
+    let output = rig.output().await.replace("y\n", "");
+    assert!(output.contains("got ***") && !output.contains("hunter2"), "{output}");
+}
+
+#[tokio::test]
 async fn action_timeout_ends_its_current_step_and_skips_the_rest() {
     let inner = vec![run("echo first"), run("echo second; exec sleep 600"), when("always()", "echo never")];
     let action = Action::Composite {

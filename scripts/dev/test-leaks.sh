@@ -28,7 +28,7 @@ troupe() { "$TROUPE_BIN" "$@"; }
 
 # Sends a command of WebDriver to the browser. Arguments: PATH [JSON]
 browser() { curl --silent --fail-with-body ${2:+--json "$2"} "http://127.0.0.1:9515/session$SESSION$1"; }
-visit() { browser /url "$(jq -n --arg url "$1" '{$url}')" >/dev/null; }
+visit() { browser /url "$(jq -n --arg url "$1" '{$url}')" >last || die "cannot open $1" "$(cat last)"; }
 in_page() { browser /execute/sync "$(jq -n --arg script "$1" '{$script, args: []}')" | jq -e .value; }
 is_signed_in() { in_page "return location.port == 7070 && document.querySelector('form[action^=\"/sign-out\"]') != null"; }
 note_cookies() { browser /cookie | jq -er '.value[] | select(.name | test("troupe")) | .value' >>credentials; }
@@ -147,7 +147,7 @@ plant_secrets() {
     troupe repo edit acme/web --failure-comment true >/dev/null
 
     (while true; do printf 'HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n' | busybox nc -l -p 8080 >>messages; done) &
-    troupe notify add all --webhook "http://$OFFICE:8080/" --repo acme/web >/dev/null
+    troupe notify add all --webhook "http://$OFFICE:8080/" --pull-requests >/dev/null
     write_leaky_workflow
     commit_and_push topic
     wait_for "a red pull request" has_verdict failure
@@ -158,10 +158,11 @@ plant_secrets() {
 collect_outputs() {
     local run
     run=$(troupe runs --workflow leaky.yml --json | jq -er '.items[0].id')
-    troupe run watch "$run" >/dev/null 2>&1 || true
     mkdir found
-    troupe logs "$run" >found/log
-    troupe run show "$run" --json >found/run
+    # These commands exit with 1 for a run that has failed.
+    troupe run watch "$run" >found/watch 2>&1 || (($? == 1))
+    troupe logs "$run" >found/log 2>&1 || (($? == 1))
+    troupe run show "$run" --json >found/run || (($? == 1))
     troupe artifacts "$run" --download found/artifacts >/dev/null
     list_statuses >found/statuses
     api GET repos/acme/web/issues/1/comments >found/comments
@@ -175,6 +176,8 @@ collect_outputs() {
 }
 
 run_office() {
+    set -o errtrace
+    trap 'say "failed: $BASH_COMMAND" >&2' ERR
     ip link set lo up
     wait_for "the link to the node" ip address add "$OFFICE/24" dev office
     ip link set office up
@@ -202,7 +205,7 @@ start_node() {
 
     TROUPE_RUNNER__DEFAULT_IMAGE=$IMAGE "$TROUPE_BIN" init --dir node --advertise "$NODE" --foreground >node.log 2>&1 &
     wait_for "the node" troupe nodes
-    troupe ui | grep -oE 'http[^ ]+' >link
+    troupe ui 2>&1 | grep -oE 'https://[^ ]+' >link
     troupe token create office --right admin | tee admin-token >credentials
 }
 

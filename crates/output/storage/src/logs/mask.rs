@@ -281,6 +281,15 @@ mod tests {
     }
 
     #[test]
+    fn secret_is_recognized_after_echo_has_expanded_it() {
+        for secret in [r"BEGIN\nMIIEvQ\nEND", r"two\\slashes\tand\q", r"stops\chere"] {
+            let printed =
+                Command::new("dash").args(["-c", "echo \"$S\""]).env("S", secret).output().unwrap().stdout;
+            assert!(!ends(&known(&[secret]), &printed).is_empty(), "{}", printed.escape_ascii());
+        }
+    }
+
+    #[test]
     fn secret_is_recognized_in_the_trace_of_a_comparison() {
         for (secret, locale) in
             [("hunter2Tok3n", "C"), ("Grüße, it's $x", "C"), ("Grüße, it's $x", "C.UTF-8")]

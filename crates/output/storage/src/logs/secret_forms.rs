@@ -10,6 +10,8 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 const MIN_LINE_BYTES: usize = 4;
 /// Secrets of at least this many bytes are also masked in base64.
 const MIN_BASE64_BYTES: usize = 6;
+/// Scripts do not compare longer secrets, whose further forms would use up the room for masks.
+const MAX_COMPARED_BYTES: usize = 8 * 1024;
 
 /// Extra characters that URL encoders leave unescaped: none for strict RFC 3986, then JavaScript's and
 /// Python's.
@@ -34,7 +36,7 @@ pub(super) fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
 /// Returns common encodings in which a secret may be printed: base64 at each of the three alignments, the
 /// JSON, URL and XML escapes, and the quoting of shells.
 pub(super) fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
-    let mut forms = Vec::new();
+    let mut forms = plain_forms(&expand_like_echo(secret));
     for text in secret_and_lines(secret) {
         if text.len() >= MIN_BASE64_BYTES {
             for shift in 0..3 {
@@ -51,7 +53,9 @@ pub(super) fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
         let json = &quoted[1..quoted.len() - 1];
         forms.extend([json.to_owned(), ascii_json(json)].map(String::into_bytes));
         forms.extend(shell_forms(text).map(String::into_bytes));
-        forms.extend(pattern_forms(text));
+        if secret.len() <= MAX_COMPARED_BYTES {
+            forms.extend(pattern_forms(text));
+        }
         forms.extend(UNESCAPED_IN_URLS.map(|kept| percent_encode(text, kept)));
         let xml = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
         forms.push(xml.clone().into_bytes());
@@ -108,6 +112,23 @@ fn shell_forms(text: &str) -> impl Iterator<Item = String> {
         with_c_escapes(text, |one| one.is_control() || !one.is_ascii()),
     ];
     in_single_quotes.into_iter().chain(others).filter(|form| !form.is_empty())
+}
+
+/// The `echo` of dash and zsh expands backslashes, such as each `\n` in a key that is stored as JSON.
+fn expand_like_echo(text: &str) -> String {
+    let mut expanded = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('\\') {
+        expanded += before;
+        if after.starts_with('c') {
+            return expanded;
+        }
+
+        let place = after.chars().next().and_then(|letter| "abefnrtv\\".find(letter));
+        expanded += place.map_or("\\", |place| &"\x07\x08\x1b\x0c\n\r\t\x0b\\"[place..=place]);
+        rest = if place.is_some() { &after[1..] } else { after };
+    }
+    expanded + rest
 }
 
 /// bash traces the right side of `[[ a == "$b" ]]` with a backslash before each character, or before each byte.
