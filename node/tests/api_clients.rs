@@ -40,7 +40,7 @@ jobs:
         .replace("FOLDER", folder.trim());
     let world = OnGitHub::connect(&workflow).await;
     world.forge.set_app_permissions(
-        json!({ "metadata": "read", "contents": "write", "checks": "write", "statuses": "write" }),
+        json!({ "actions": "read", "metadata": "read", "contents": "write", "checks": "write", "statuses": "write" }),
     );
     world.enable().await;
     world.push("ada");

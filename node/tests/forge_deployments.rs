@@ -31,7 +31,9 @@ fn results(all: &[Deployment]) -> Vec<(&str, &str)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn github_gets_one_deployment_for_each_job_and_its_webhooks_start_no_run() {
     let hub = OnGitHub::connect(DEPLOY).await;
-    hub.forge.set_app_permissions(json!({ "contents": "read", "checks": "write", "deployments": "write" }));
+    hub.forge.set_app_permissions(
+        json!({ "actions": "read", "contents": "read", "checks": "write", "deployments": "write" }),
+    );
     hub.forge.set_app_events(&["push", "deployment", "deployment_status"]);
     hub.enable().await;
     let (commit, _) = hub.push("ann");
@@ -62,7 +64,9 @@ jobs:
   claim: { runs-on: linux, environment: production, steps: [run: 'true'] }
   preview: { runs-on: linux, needs: claim, environment: preview, steps: [run: 'true'] }";
     let hub = OnGitHub::connect(workflow).await;
-    hub.forge.set_app_permissions(json!({ "contents": "read", "checks": "write", "deployments": "write" }));
+    hub.forge.set_app_permissions(
+        json!({ "actions": "read", "contents": "read", "checks": "write", "deployments": "write" }),
+    );
     hub.enable().await;
     assert_eq!(hub.troupe("environment set acme/app preview --approval").await.code, 0);
     let commit = hub.git.commit("change", "").unwrap();
@@ -87,7 +91,9 @@ jobs:
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_deployment_shows_on_the_repository_and_changes_no_result() {
     let hub = OnGitHub::connect(DEPLOY).await;
-    hub.forge.set_app_permissions(json!({ "metadata": "read", "contents": "read", "checks": "write" }));
+    hub.forge.set_app_permissions(
+        json!({ "metadata": "read", "actions": "read", "contents": "read", "checks": "write" }),
+    );
     hub.enable().await;
     hub.push("ann");
     assert_eq!(hub.ended(1).await.0["jobs"][0]["outcome"], "succeeded");
