@@ -213,7 +213,7 @@ run_node() {
     local office
     export HOME=$PWD XDG_CONFIG_HOME=$PWD/config
     unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
-    trap 'jobs -p | xargs -r kill' EXIT
+    trap 'kill $(jobs -pr)' EXIT
     start_node
 
     TROUPE_ADDR=https://$NODE:7070 TROUPE_TOKEN=$(<admin-token) \

@@ -63,7 +63,7 @@ load_images() {
     local name
     printf '%s\n' 'version: 0.1' 'storage: { filesystem: { rootdirectory: /var/lib/registry } }' "http: { addr: '$NODE:5000' }" >registry.yml
     "$DEBIAN/usr/bin/docker-registry" serve registry.yml >servers/registry.log 2>&1 &
-    for name in pause:1 kubectl:1 dind:1 troupe:0.5 troupe:new; do ctr images import --local "$IMAGES/$name.tar" >/dev/null; done
+    for name in pause:1 kubectl:1 dind:1 troupe:0.6 troupe:new; do ctr images import --local "$IMAGES/$name.tar" >/dev/null; done
     wait_for "the registry" curl --fail "http://$REGISTRY/v2/"
     for name in busybox:1 base:1 runner:1; do
         ctr images import --local --no-unpack "$IMAGES/$name.tar" >/dev/null
