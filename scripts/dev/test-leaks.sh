@@ -43,11 +43,11 @@ open_browser() {
 
 sign_in_with_link() {
     open_browser
-    visit "$(<link)"
+    visit "$(<sign-in-link)"
     is_signed_in >/dev/null || in_page "document.querySelector('main form button').click(); return true" >/dev/null
     wait_for "the signed-in page" is_signed_in
     note_cookies
-    grep -oE '[A-Za-z0-9_-]{40,}' link >>credentials
+    grep -oE '[A-Za-z0-9_-]{40,}' sign-in-link >>credentials
 }
 
 sign_in_with_gitea() {
@@ -205,7 +205,7 @@ start_node() {
 
     TROUPE_RUNNER__DEFAULT_IMAGE=$IMAGE "$TROUPE_BIN" init --dir node --advertise "$NODE" --foreground >node.log 2>&1 &
     wait_for "the node" troupe nodes
-    troupe ui 2>&1 | grep -oE 'https://[^ ]+' >link
+    troupe ui 2>&1 | grep -oE 'https://[^ ]+' >sign-in-link
     troupe token create office --right admin | tee admin-token >credentials
 }
 
