@@ -104,10 +104,17 @@ fn pattern_maps_no_label_of_another_system_or_processor() {
         policy.runs_on.insert(pattern.to_owned(), target);
     }
     let is_mapped = |label: &str| policy.runs_on_target(label, domain::Release::SEVENTH).is_some();
-    for label in ["docker", "ubuntu-22.04-8core", "macos-15", "ubuntu-24.04-arm"] {
+    for label in ["docker", "ubuntu-22.04-8core", "macos-15", "ubuntu-24.04-arm", "linux-x86_64"] {
         assert!(is_mapped(label), "{label}");
     }
     for label in ["windows-latest", "macos-14", "buildjet-4vcpu-arm64", "gpu-large", "windows-11-arm"] {
         assert!(!is_mapped(label), "{label}");
     }
+    for label in ["linux-i386", "linux-x86", "raspberry-pi", "winserver"] {
+        assert!(!is_mapped(label), "{label}");
+    }
+
+    assert_eq!(policy.idle_patterns().count(), 0);
+    policy.runs_on.insert("windows-*".to_owned(), policy.runs_on["*"].clone());
+    assert_eq!(Vec::from_iter(policy.idle_patterns()), ["windows-*"]);
 }

@@ -55,6 +55,10 @@ async fn adding_a_role_adds_and_editing_replaces() {
 
     team.set("role edit developer ann@example.com --repo team/other").await;
     assert_eq!(repos().await, json!(["team/other"]));
+
+    let refused = team.cli("role edit viewer ann@example.com --repo team/other").await;
+    assert_has(&refused.stderr, &["does not have the role viewer"]);
+    assert_eq!(team.node.store().state().roles.len(), 1);
     team.node.stop().await;
 }
 
@@ -92,7 +96,9 @@ async fn schedule_ends_with_the_personal_token_that_made_it() {
     assert_eq!(team.node.store().state().runs.len(), 1);
 
     let revoke = format!("DELETE /v1/me/tokens/{}", token["id"].as_str().unwrap());
-    assert_eq!(call(&team.node, &browser, &revoke, Value::Null).await.0, 200);
+    let (_, revoked) = call(&team.node, &browser, &revoke, Value::Null).await;
+    assert_eq!(revoked["stopped_schedules"], json!(["nightly"]), "{revoked}");
+    assert_has(&team.cli("schedule list").await.stdout, &["its token was revoked"]);
     tick(&team.node, due.plus_millis(1)).await;
     assert_eq!(team.node.store().state().runs.len(), 1);
     team.node.stop().await;

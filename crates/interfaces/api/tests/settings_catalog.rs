@@ -15,7 +15,7 @@ fn every_field_of_a_request_is_described() {
         (&ENVIRONMENT, schema_for!(dto::PutEnvironment), ""),
         (&NOTIFICATION, schema_for!(dto::PutRule), ""),
         (&POOL, schema_for!(dto::PoolSettingsView), ""),
-        (&ROLE, schema_for!(dto::PutRole), "add"),
+        (&ROLE, schema_for!(dto::PutRole), "add must_exist"),
         (&REPO_SECRET, schema_for!(dto::SecretLimitsView), ""),
         (&WORKFLOW_POLICY, schema_for!(dto::WorkflowLimits), ""),
         (

@@ -106,7 +106,7 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
         Failure::Unreachable { tls_errors, .. }
             if tls_errors.contains(&CertificateError::UnknownIssuer.into()) =>
         {
-            "to trust the cluster's own certificate, use a new token, or the address with a # from your account's page; \
+            "to trust the cluster's own certificate, use a whole token of 0.7 or later, or the address with a # from your account's page; \
              for another CA, use --ca-cert FILE or TROUPE_CA_CERT".to_owned()
         }
         Failure::Unreachable { tls_errors, .. }

@@ -161,7 +161,9 @@ async fn revoke(login: &SavedLogin, ca: Option<&Path>) -> Result<bool, Failure> 
     let client = login.client(ca)?;
     let me = try_token(&client).await?.map(|answer| answer.parse()).transpose()?;
     let Some(me) = me.filter(|me| me.person.is_some()) else { return Ok(false) };
-    client.call(&RevokeOwnToken { token: me.token.id }).await.map(|_| true)
+    let revoked = client.call(&RevokeOwnToken { token: me.token.id }).await?;
+    super::tokens::name_stopped_schedules(&revoked.parse()?);
+    Ok(true)
 }
 
 pub async fn whoami(client: &Client, json: bool) -> Result<u8, Failure> {

@@ -16,7 +16,7 @@ pub enum Command {
     List,
     /// Give a role to a person or group, or add repositories to it.
     Add(GiveArgs),
-    /// Replace the repositories of a role.
+    /// Replace the repositories of a role that a person or group has.
     Edit(GiveArgs),
     /// Take a role from a person or group.
     Remove {
@@ -65,7 +65,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 
 async fn give(client: &Client, args: GiveArgs, add: bool, json: bool) -> Result<(), Failure> {
     let GiveArgs { role, who, repos, ad_hoc } = args;
-    let body = dto::PutRole { repos, ad_hoc, add };
+    let body = dto::PutRole { repos, ad_hoc, add, must_exist: !add };
     let answer = client.call_with(&PutRole { role: role.as_str().to_owned(), who }, &body).await?;
 
     let PutRoleReply { who, warnings } = answer.parse()?;

@@ -156,9 +156,18 @@ async fn execute<H: Host>(client: &Client, command: Command, json: bool) -> Resu
                 client.call(&RevokeToken { token }).await?
             };
             output::print_result(&answer, &format!("token {id} is revoked"), json)?;
+            name_stopped_schedules(&answer.parse()?);
         }
     }
     Ok(0)
+}
+
+pub(super) fn name_stopped_schedules(revoked: &api_model::dto::TokenRevoked) {
+    for name in &revoked.stopped_schedules {
+        output::notice(&format!(
+            "the schedule {name} has stopped; to take it over: troupe schedule set {name}"
+        ));
+    }
 }
 
 fn row(token: TokenView) -> Vec<String> {

@@ -169,7 +169,10 @@ impl Visit {
     /// Returns the text for an empty list, unless the list is empty because the visitor may see no repository.
     pub(super) fn unless_roleless(&self, text: &'static str) -> &'static str {
         let queries = self.queries();
-        let sees_any = queries.sees_everything() || queries.repo_names().next().is_some();
+        let has_role = |(_, id): (_, &domain::RepoId)| {
+            queries.has_right(domain::Right::Read, domain::Subject::Repo(*id))
+        };
+        let sees_any = queries.sees_everything() || queries.repo_names().any(has_role);
         if sees_any || self.caller.is_anonymous() { text } else { "You have no role for any repository." }
     }
 

@@ -64,6 +64,12 @@ struct Listed {
     deployment_branch_policy: Value,
 }
 
+impl Listed {
+    fn needs_protected_branch(&self) -> bool {
+        self.deployment_branch_policy["protected_branches"] == true
+    }
+}
+
 impl ForgeApi<'_> {
     /// Fails unless all rules could be read, because half of them would let too much deploy.
     pub async fn environments(&self, repo: &ForgeRepo) -> Result<Vec<ForgeEnvironment>, Error> {
@@ -74,9 +80,16 @@ impl ForgeApi<'_> {
         // Private repositories have none on the free plan.
         let listed: Vec<Listed> =
             if_found(self.actions_list(&base, "environments").await)?.unwrap_or_default();
+
+        let mut protected = Vec::new();
+        if listed.iter().any(Listed::needs_protected_branch) {
+            let refs = self.refs(repo).await?.into_iter();
+            protected.extend(refs.filter(|one| one.is_protected).map(|one| one.git_ref));
+        }
+
         let mut all = Vec::new();
         for one in listed {
-            all.push(self.environment(repo, one).await?);
+            all.push(self.environment(repo, one, &protected).await?);
         }
         Ok(all)
     }
@@ -91,16 +104,19 @@ impl ForgeApi<'_> {
         Ok(format!("{}/environments/{}/", self.repo_path(&repo.full_name)?, encode_segment(name)))
     }
 
-    async fn environment(&self, repo: &ForgeRepo, listed: Listed) -> Result<ForgeEnvironment, Error> {
+    async fn environment(
+        &self,
+        repo: &ForgeRepo,
+        listed: Listed,
+        protected: &[String],
+    ) -> Result<ForgeEnvironment, Error> {
         let base = self.environment_path(repo, &listed.name)?;
         let purpose = format!("read the rules of the environment {:?}", listed.name);
         let rule = |kind: &str| listed.protection_rules.iter().find(|rule| rule["type"] == kind);
         let review = rule("required_reviewers");
-        let policy = &listed.deployment_branch_policy;
-        let refs = if policy["protected_branches"] == true {
-            let protected = self.refs(repo).await?.into_iter().filter(|one| one.is_protected);
-            RefRule::ProtectedBranches(protected.map(|one| one.git_ref).collect())
-        } else if policy["custom_branch_policies"] == true {
+        let refs = if listed.needs_protected_branch() {
+            RefRule::ProtectedBranches(protected.to_vec())
+        } else if listed.deployment_branch_policy["custom_branch_policies"] == true {
             let path = format!("{base}deployment-branch-policies");
             let all: Vec<Value> = self.pages(&purpose, &path).in_field("branch_policies").all().await?;
             let full = |one: &Value| {

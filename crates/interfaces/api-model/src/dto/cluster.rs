@@ -241,6 +241,9 @@ pub struct TokenRevoked {
     /// ID of the token that was revoked.
     #[schemars(extend("pattern" = ULID))]
     pub revoked: String,
+    /// The schedules that have stopped, because this token was the last to change them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_schedules: Vec<String>,
 }
 
 /// Answer of a node that is ready.

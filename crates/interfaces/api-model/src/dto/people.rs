@@ -158,6 +158,9 @@ pub struct PutRole {
     /// True to add these to what the role is for already. Otherwise they replace it.
     #[serde(skip_serializing_if = "super::is_default")]
     pub add: bool,
+    /// True to fail unless the person or group has the role already.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub must_exist: bool,
 }
 
 /// Answer to giving a role.

@@ -66,5 +66,5 @@ async fn revoke_own_token(call: &Call<'_, RevokeOwnToken>) -> Result<TokenRevoke
     call.person()?;
     let id: TokenId = call.request.path_param("token")?;
     call.commit(state_machine::RevokeOwnToken { id }.into()).await?;
-    Ok(TokenRevoked { revoked: id.to_string() })
+    Ok(super::tokens::revoked(call, id))
 }

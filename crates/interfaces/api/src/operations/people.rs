@@ -56,23 +56,31 @@ async fn list_roles(call: &Call<'_, ListRoles>) -> Result<Page<RoleView>, Proble
 endpoint!(PutRole => put_role);
 
 async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem> {
-    let dto::PutRole { repos, ad_hoc, add } = call.body().await?;
-    let role = path_role(call)?.into();
+    let dto::PutRole { repos, ad_hoc, add, must_exist } = call.body().await?;
+    let role = path_role(call)?;
     let (principal, who) = path_principal(call).await?;
     let mut warnings = call.queries().unmatched_patterns(&repos);
     if !call.queries().has_members(&principal) {
         warnings.push(format!("nobody who has signed in is in {who}"));
     }
 
+    let known = call.queries().grant_of_role(&principal, role.into());
+    if must_exist && known.is_none() {
+        let why = format!(
+            "{who} does not have the role {}; to change a role, add the new one and remove the old one",
+            role.as_str()
+        );
+        return Err(Problem::invalid("role", why));
+    }
+
     let mut grant = Grant { repos, ad_hoc };
-    if add {
-        call.api.store.linearizable().await.or_problem()?;
-        let mut known = call.queries().grant_of_role(&principal, role);
+    if let Some(mut known) = known.filter(|_| add) {
         grant.repos.retain(|repo| !known.repos.contains(repo));
         known.repos.append(&mut grant.repos);
         grant = Grant { repos: known.repos, ad_hoc: ad_hoc || known.ad_hoc };
     }
-    call.commit(state_machine::PutRole { principal, role, grant: Arc::new(grant) }.into()).await?;
+    call.commit(state_machine::PutRole { principal, role: role.into(), grant: Arc::new(grant) }.into())
+        .await?;
     Ok(PutRoleReply { who, warnings })
 }
 

@@ -38,8 +38,16 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
 
 pub(crate) fn warnings(queries: &Queries, policy: &Policy) -> Vec<String> {
     let lost = lost_mappings(queries.stored_policy(), policy);
-    [unmatched_names(queries, policy), oversized_machines(queries, policy), zero_limits(policy), lost]
+    let idle = Vec::from_iter(policy.idle_patterns().map(idle_pattern));
+    [unmatched_names(queries, policy), oversized_machines(queries, policy), zero_limits(policy), lost, idle]
         .concat()
+}
+
+fn idle_pattern(pattern: &str) -> String {
+    format!(
+        "runs_on: \"{pattern}\" maps nothing, because its labels are for another system, processor or device; \
+         to map one of them, write its exact name"
+    )
 }
 
 /// Warns if all mappings go, because `troupe queue map` and `troupe migrate` write them to no file.

@@ -61,7 +61,14 @@ fn new_id(call: &Context<'_>) -> Result<TokenId, Problem> {
     if key.is_empty() {
         return Ok(TokenId::from_parts(now(), rand::random()));
     }
-    Ok(TokenId(auth::hash(&key).into_iter().fold(0, |id, byte| id << 8 | u128::from(byte))))
+
+    let id = TokenId(auth::hash(&key).into_iter().fold(0, |id, byte| id << 8 | u128::from(byte)));
+    if call.api.store.state().tokens.contains(&id) {
+        let why = "this request has already made a token, whose secret is shown only once; \
+                   if you have lost it, revoke that token and make a new one";
+        return Err(Problem::new(crate::Code::Conflict, why));
+    }
+    Ok(id)
 }
 
 /// Generates a secret. Returns the command that stores its token, and the answer for when that has succeeded.
@@ -136,5 +143,9 @@ endpoint!(RevokeToken => revoke_token);
 async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
     let id: TokenId = call.request.path_param("token")?;
     call.commit(Command::from(state_machine::RevokeToken { id })).await?;
-    Ok(TokenRevoked { revoked: id.to_string() })
+    Ok(revoked(call, id))
+}
+
+pub(super) fn revoked(call: &Context<'_>, id: TokenId) -> TokenRevoked {
+    TokenRevoked { revoked: id.to_string(), stopped_schedules: call.queries().schedules_of_token(id) }
 }

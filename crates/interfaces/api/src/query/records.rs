@@ -3,7 +3,7 @@
 use cluster_state::ValueScope;
 use domain::{
     CacheEntry, CacheId, ClusterId, Environment, Node, NodeId, NodeName, NodeProperties, NotificationRule,
-    Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId, Triggers,
+    Release, Repo, RepoId, RepoName, Resources, ScheduleOwner, Subject, Timestamp, Token, TokenId, Triggers,
 };
 
 use super::Queries;
@@ -61,12 +61,21 @@ impl Queries {
         self.state.job_schedules.iter().filter_map(|(name, _)| self.job_schedule_view(name)).collect()
     }
 
+    pub(crate) fn schedules_of_token(&self, id: domain::TokenId) -> Vec<String> {
+        let own = self.state.job_schedules.iter().filter(|(_, one)| one.owner == ScheduleOwner::Token(id));
+        own.map(|(name, _)| name.to_string()).collect()
+    }
+
     pub(crate) fn job_schedule_view(&self, name: &str) -> Option<crate::dto::JobScheduleView> {
         let schedule = self.state.job_schedules.get(&name.into())?;
         let now = clock::now();
         let times = crate::conversions::schedule_view(&schedule.times, now);
         let stop = self.state.check_schedule_owner(schedule.owner, now).err();
         let lacks_node = schedule.job.run.jobs.iter().any(|job| self.state.no_member_has_labels(&job.labels));
+        let is_revoked =
+            matches!(schedule.owner, ScheduleOwner::Token(id) if !self.state.tokens.contains(&id));
+        let stop =
+            stop.map(|why| if is_revoked { "its token was revoked or has expired".to_owned() } else { why });
         let error = match &stop {
             Some(why) => Some(format!("{why}; to take it over: troupe schedule set {name}")),
             None if lacks_node => Some("no node has its labels, so its runs wait".to_owned()),

@@ -126,8 +126,8 @@ impl Queries {
     }
 
     /// Returns an empty grant if the principal lacks the role.
-    pub(crate) fn grant_of_role(&self, principal: &Principal, role: domain::Role) -> domain::Grant {
-        self.state.roles.get(&(principal.clone(), role)).map(|grant| (**grant).clone()).unwrap_or_default()
+    pub(crate) fn grant_of_role(&self, principal: &Principal, role: domain::Role) -> Option<domain::Grant> {
+        self.state.roles.get(&(principal.clone(), role)).map(|grant| (**grant).clone())
     }
 
     pub(crate) fn role_views(&self) -> Vec<RoleView> {

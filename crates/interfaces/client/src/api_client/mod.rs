@@ -295,7 +295,8 @@ impl Client {
                 if answer.headers().contains_key(NEEDS_HTTPS_HEADER) || answer.url().scheme() != "http" =>
             {
                 let why = format!(
-                    "use {} instead of {addr}, so that nobody on the network can read your token",
+                    "use {} instead of {addr}, so that nobody on the network can read your token; \
+                     to sign in, copy the address with a # from your account's page",
                     addr.replacen("http", "https", 1)
                 );
                 Err(Problem::new(Code::Forbidden, why).into())

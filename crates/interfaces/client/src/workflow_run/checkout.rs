@@ -34,7 +34,7 @@ pub enum Error {
         /// The workflow directory that a node would read in this checkout, if any.
         existing: Option<&'static str>,
     },
-    #[error("jobs cannot see your edits in the submodule {path}; commit and push them there, or stash them")]
+    #[error("commit and push your edits in the submodule {path}, or stash them: jobs cannot see them")]
     EditedSubmodule { path: String },
     #[error(transparent)]
     Name(#[from] domain::ParseIdError),

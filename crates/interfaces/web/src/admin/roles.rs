@@ -92,8 +92,12 @@ async fn put(visit: &Visit, form: &Form) -> Result<PutRoleReply, Problem> {
 
     // Only the role whose repositories the form has shown may lose any.
     let was_shown = old.as_ref().is_some_and(|old| old.who == who && old.role.as_str() == role);
-    let grant =
-        dto::PutRole { repos: form.list("repos"), ad_hoc: form.is_checked("ad_hoc"), add: !was_shown };
+    let grant = dto::PutRole {
+        repos: form.list("repos"),
+        ad_hoc: form.is_checked("ad_hoc"),
+        add: !was_shown,
+        must_exist: false,
+    };
     let given = visit.post(PutRole { who, role: role.clone() }, form, &grant).await?;
 
     if let Some(old) = old.filter(|old| old.who != given.who || old.role.as_str() != role) {

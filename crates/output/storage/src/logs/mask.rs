@@ -287,6 +287,7 @@ mod tests {
                 Command::new("dash").args(["-c", "echo \"$S\""]).env("S", secret).output().unwrap().stdout;
             assert!(!ends(&known(&[secret]), &printed).is_empty(), "{}", printed.escape_ascii());
         }
+        assert!(ends(&known(&[r"C:\certs"]), b"C: is full").is_empty());
     }
 
     #[test]

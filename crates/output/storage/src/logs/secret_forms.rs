@@ -37,6 +37,9 @@ pub(super) fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
 /// JSON, URL and XML escapes, and the quoting of shells.
 pub(super) fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
     let mut forms = plain_forms(&expand_like_echo(secret));
+    // `echo` stops at `\c`, and what comes before that in `C:\certs` is no secret.
+    forms.retain(|form| form.len() >= MIN_LINE_BYTES);
+
     for text in secret_and_lines(secret) {
         if text.len() >= MIN_BASE64_BYTES {
             for shift in 0..3 {

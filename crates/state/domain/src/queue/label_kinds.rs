@@ -7,14 +7,27 @@ use std::collections::BTreeSet;
 pub struct MachineKind(&'static [&'static str]);
 
 const SYSTEMS: [MachineKind; 5] = [
-    MachineKind(&["windows", "win"]),
+    MachineKind(&["windows", "win", "winserver", "windowsserver"]),
     MachineKind(&["macos", "mac", "darwin", "osx", "xcode"]),
     MachineKind(&["freebsd", "openbsd", "netbsd"]),
     MachineKind(&["solaris", "illumos"]),
     MachineKind(&["aix"]),
 ];
-const HARDWARE: [MachineKind; 7] = [
-    MachineKind(&["arm", "aarch", "armv", "armhf", "graviton"]),
+const HARDWARE: [MachineKind; 9] = [
+    MachineKind(&[
+        "arm",
+        "aarch",
+        "armv",
+        "armhf",
+        "armel",
+        "graviton",
+        "raspberry",
+        "raspberrypi",
+        "raspi",
+        "rpi",
+    ]),
+    MachineKind(&["x86", "i386", "i486", "i586", "i686", "386", "ia32"]),
+    MachineKind(&["sparc"]),
     MachineKind(&["gpu", "cuda", "nvidia", "rocm", "tpu", "a100", "h100", "g4dn", "g5", "g6", "l4", "t4"]),
     MachineKind(&["ppc", "powerpc"]),
     MachineKind(&["riscv", "risc"]),
@@ -32,7 +45,7 @@ impl MachineKind {
 
 #[must_use]
 pub fn kinds_of(label: &str) -> BTreeSet<MachineKind> {
-    let label = label.to_ascii_lowercase();
+    let label = label.to_ascii_lowercase().replace("x86_64", "x64").replace("x86-64", "x64");
     let mut words = Vec::from_iter(label.split(|c: char| !c.is_ascii_alphabetic()));
     words.extend(label.split(|c: char| !c.is_ascii_alphanumeric()));
     SYSTEMS

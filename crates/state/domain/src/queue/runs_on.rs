@@ -79,6 +79,13 @@ impl Policy {
         self.missing_labels.find(&Labels::from_iter([label])).is_none().then_some(target)
     }
 
+    /// Returns the patterns that map no label, because they name another kind of machine than their entry.
+    pub fn idle_patterns(&self) -> impl Iterator<Item = &str> {
+        let idle =
+            self.runs_on.iter().filter(|(key, target)| key.contains('*') && !target.names_kinds_of(key));
+        idle.map(|(pattern, _)| pattern.as_str())
+    }
+
     /// Replaces each label that has an entry. The labels of an entry are not looked up again.
     #[must_use]
     pub fn map_labels(&self, asked: &Labels, release: Release) -> MappedLabels {

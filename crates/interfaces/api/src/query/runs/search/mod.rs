@@ -157,10 +157,6 @@ impl RunQueries {
             None => self.state.repos.iter().map(|(id, _)| *id).collect(),
         };
         let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
-        Box::new(
-            self.state
-                .runs_of(visible, end)
-                .map(|(id, run)| (id, (!run.event.is_trial() || self.can_see_run(id)).then_some(run))),
-        )
+        Box::new(self.state.runs_of(visible, end).map(|(id, run)| (id, self.can_see_run(id).then_some(run))))
     }
 }
