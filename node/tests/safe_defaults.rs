@@ -103,3 +103,19 @@ async fn schedule_ends_with_the_personal_token_that_made_it() {
     assert_eq!(team.node.store().state().runs.len(), 1);
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_request_of_a_fork_gets_no_variables() {
+    let workflow = "on: pull_request\njobs: { a: { runs-on: linux, name: \"<${{ vars.HOST }}>\", steps: [run: 'true'] } }";
+    let team = Team::start(workflow, configure).await;
+    team.set("variable set team/demo HOST db.internal").await;
+    let head = team.commit_at("refs/pull/7/head", "a change");
+    team.in_git(&["branch", "topic", &head]);
+
+    for (from, name) in [("team/demo", "<db.internal>"), ("eve/demo", "<>")] {
+        let runs = team.send("pull_request", &team.pull_request(7, from)).await;
+        let (_, run) = team.node.get(&format!("/v1/runs/{}", runs[0])).await;
+        assert_eq!(run["jobs"][0]["name"], name, "{run:#}");
+    }
+    team.node.stop().await;
+}

@@ -158,7 +158,7 @@ fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, Unreadab
 
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let facts = RunFacts {
-        variables: needs::variables(state, run.repo),
+        variables: needs::variables(state, run.repo, &run.event),
         labels: contexts::cluster_labels(state),
         ..contexts::run_facts(state, repo, id.run, run, state.first_runs.get(&id.run))
     };

@@ -201,7 +201,7 @@ impl Selector<'_> {
         // The `prefix_variables` stay empty. They are sent as the repository's own.
         let _left_empty = self.view.prefix_variables();
         self.view.variables().extend(
-            needs::variables(state, Some(id))
+            needs::variables(state, Some(id), &run.event)
                 .into_iter()
                 .map(|(name, value)| ((id, name.into()), value.into())),
         );

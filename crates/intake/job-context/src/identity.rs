@@ -110,6 +110,7 @@ impl Issuer {
         let key = state.signing_identity_key(now).ok_or(IssueError::NoKey)?;
         let text = self.vault.open(CLUSTER_SCOPE, Purpose::IdentityKey, &key.private.0);
         let text = text.map_err(IssueError::SealedKey)?;
+        // Logs recognise tokens by how this header begins.
         let header = json!({ "alg": "RS256", "typ": "JWT", "kid": secrets::key_name(&key.modulus) });
         let token = SigningKey::parse(&text)?.sign_jwt(&header.to_string(), &claims.to_string());
         token.ok_or(IssueError::Signing)

@@ -291,6 +291,12 @@ impl Event {
         self.from_fork && self.kind.builds_pull_request()
     }
 
+    /// Returns whether the event's runs can read variables. As on GitHub, a fork's pull request cannot.
+    #[must_use]
+    pub fn gets_variables(&self) -> bool {
+        !self.has_foreign_head()
+    }
+
     pub fn concerns_pull_request(&self) -> bool {
         self.kind.builds_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
     }

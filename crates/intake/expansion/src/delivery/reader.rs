@@ -475,7 +475,7 @@ impl DeliveryReader<'_> {
         use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
         let Self { state, delivery, repo, .. } = *self;
         let facts = RunFacts {
-            variables: needs::variables(state, Some(delivery.repo)),
+            variables: needs::variables(state, Some(delivery.repo), &event),
             labels: contexts::cluster_labels(state),
             sender_name: contexts::token_name(state, &event.sender),
             ..contexts::repository_facts(delivery.repo, repo)

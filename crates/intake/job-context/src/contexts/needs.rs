@@ -42,7 +42,8 @@ enum Outputs {
 
 /// Returns the names and values of a repository's variables. They override those of the prefixes of its name.
 #[must_use]
-pub fn variables(state: &JobView, repo: Option<RepoId>) -> Vec<(String, String)> {
+pub fn variables(state: &JobView, repo: Option<RepoId>, event: &domain::Event) -> Vec<(String, String)> {
+    let repo = repo.filter(|_| event.gets_variables());
     repo.map(|repo| effective_variables(state, repo, None)).unwrap_or_default()
 }
 
@@ -50,7 +51,8 @@ pub fn variables(state: &JobView, repo: Option<RepoId>) -> Vec<(String, String)>
 #[must_use]
 pub fn job_variables(state: &JobView, id: JobId) -> Vec<(String, String)> {
     let environment = state.jobs().get(&id).and_then(|job| job.environment.as_deref());
-    state.repo_of(id.run).map(|repo| effective_variables(state, repo, environment)).unwrap_or_default()
+    let repo = state.runs().get(&id.run).filter(|run| run.event.gets_variables()).and_then(|run| run.repo);
+    repo.map(|repo| effective_variables(state, repo, environment)).unwrap_or_default()
 }
 
 fn effective_variables(state: &JobView, repo: RepoId, environment: Option<&str>) -> Variables {
@@ -68,7 +70,7 @@ pub fn context(state: &JobView, id: JobId) -> Result<Value, ContextError> {
     let repo = run.repo.and_then(|repo| state.repos().get(&repo));
     let known = run_facts(state, repo, id.run, run, state.first_runs().get(&id.run));
     Needs::from_state(state, id)
-        .evaluate(&run.event, &RunFacts { variables: variables(state, run.repo), ..known })
+        .evaluate(&run.event, &RunFacts { variables: variables(state, run.repo, &run.event), ..known })
 }
 
 impl Needs {

@@ -12,6 +12,11 @@ use super::secret_forms::{encoded_forms, plain_forms};
 /// Maximum total size of all patterns. Each byte takes about 30 bytes of memory.
 pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
 const NONE: u32 = u32::MAX;
+/// How the node's identity tokens begin: `{"alg":"RS256",` in base64. As a secret, it masks each such token to its end.
+/// So tokens need no masks of their own, which a restart of the node would lose.
+pub const IDENTITY_TOKEN_START: &str = "eyJhbGciOiJSUzI1NiIs";
+/// Output is held back until a token ends, so one without an end must be cut off.
+const MAX_TOKEN_BYTES: u32 = 16 * 1024;
 
 #[derive(Debug, Clone, Copy)]
 struct Node {
@@ -33,11 +38,17 @@ pub(super) struct Mask {
     nodes: Arc<Vec<Node>>,
     /// Children of the root, by byte.
     root_children: Arc<[u32; 256]>,
+    /// The node at the end of [`IDENTITY_TOKEN_START`], if that is a secret.
+    token_start: u32,
 }
 
 /// A stream's position in the automaton: how much of a secret its latest bytes match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct State(u32);
+pub(super) struct State {
+    node: u32,
+    /// How many of the latest bytes are an identity token.
+    token_len: u32,
+}
 
 impl Default for Mask {
     fn default() -> Self {
@@ -47,6 +58,7 @@ impl Default for Mask {
             bytes: 0,
             nodes: Arc::new(vec![root]),
             root_children: Arc::new([NONE; 256]),
+            token_start: NONE,
         }
     }
 }
@@ -140,6 +152,9 @@ impl Mask {
                 };
             }
             nodes[at as usize].match_len = pattern.len() as u32;
+            if pattern == IDENTITY_TOKEN_START.as_bytes() {
+                self.token_start = at;
+            }
         }
         // Process nodes by depth, so that the target of a `fail` link is always complete.
         let mut queue: std::collections::VecDeque<u32> =
@@ -163,8 +178,15 @@ impl Mask {
 
     /// Processes one byte. Returns the length of the longest secret that ends with it, or 0.
     pub(super) fn next(&self, state: &mut State, byte: u8) -> usize {
-        state.0 = step(&self.nodes, &self.root_children, state.0, byte);
-        self.nodes[state.0 as usize].match_len as usize
+        state.node = step(&self.nodes, &self.root_children, state.node, byte);
+        if state.token_len > 0 {
+            let goes_on = byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+            state.token_len = if goes_on { (state.token_len + 1) % MAX_TOKEN_BYTES } else { 0 };
+        } else if state.node == self.token_start {
+            state.token_len = IDENTITY_TOKEN_START.len() as u32;
+        }
+
+        self.nodes[state.node as usize].match_len.max(state.token_len) as usize
     }
 
     /// Whether some secret starts with this byte.
@@ -174,7 +196,7 @@ impl Mask {
 
     /// Returns how many of the latest bytes may be the start of a secret.
     pub(super) fn partial_match_len(&self, state: State) -> usize {
-        self.nodes[state.0 as usize].depth as usize
+        self.nodes[state.node as usize].depth.max(state.token_len) as usize
     }
 }
 
@@ -237,6 +259,14 @@ mod tests {
         let mut state = State::default();
         let found = |(at, byte): (usize, &u8)| (at, mask.next(&mut state, *byte));
         text.iter().enumerate().map(found).filter(|(_, len)| *len > 0).collect()
+    }
+
+    #[test]
+    fn identity_token_is_masked_to_its_end() {
+        let token = format!("{}.e30.c2ln-_", STANDARD_NO_PAD.encode(r#"{"alg":"RS256","typ":"JWT"}"#));
+        let line = format!("T={token} next");
+        let found = ends(&known(&[IDENTITY_TOKEN_START]), line.as_bytes());
+        assert_eq!(found.last(), Some(&(token.len() + 1, token.len())));
     }
 
     #[test]

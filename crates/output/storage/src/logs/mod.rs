@@ -38,6 +38,7 @@ pub use cursor::{Cursor, Selection};
 pub use files::LogFile;
 pub use frame::{Content, Frame, FrameRef, MAX_FRAME_BYTES, Stream};
 pub use lines::{Line, LineSplitter, LineStart};
+pub use mask::IDENTITY_TOKEN_START;
 pub use outline::{Outline, OutlineBuilder, Section};
 pub use problem_matchers::RemoteFiles;
 pub use reader::{Page, follow, read};

@@ -84,6 +84,7 @@ impl JobInputs {
         }
         // Masked in any case, because the answer may differ after a restart of the node.
         self.secrets.insert(IDENTITY_SECRET.to_owned(), access.identity_secret.clone());
+        self.secrets.insert("identity tokens".to_owned(), storage::logs::IDENTITY_TOKEN_START.to_owned());
         let allowed = permissions.check_identity(state, attempt.job, &*node.peer);
         let subject = || identity_claims::subject(state, attempt).ok_or("the job or its repository is gone");
         self.restriction_notices.push(match allowed.and_then(|()| subject()) {
