@@ -30,7 +30,7 @@ use crate::wire::{self, Frame, Hello, Request, Response, SNAPSHOT_CHUNK_BYTES, W
 const MAX_IDLE_REUSE: Duration = Duration::from_secs(30);
 /// The slowest expected rate for verifying and installing a snapshot. Used to scale the timeout.
 const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
-/// The slowest expected network speed. Used to scale an append's timeout with its size.
+/// The usual speed of a slow network. Used to scale an append's timeout with its size.
 const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
 
 /// Opens Raft links and introduces this node to the peer with its node id and cluster id.
@@ -190,13 +190,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends one request and waits at most `limit` for the response. The timer starts once there is a link.
+    /// Sends one request and waits at most `limit` for the response. The timer starts once the request is
+    /// written, and writing may take any time while it makes progress.
     pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
         self.frame_buffer.put(request).map_err(CallError::NotSent)?;
         self.exchange_frame(limit).await
     }
 
-    /// Like [`Self::call`] for log entries. Adds the time that their size may need to `limit`.
+    /// Like [`Self::call`] for log entries. Adds to `limit` the time that they may spend in buffers.
     pub(crate) async fn send_entries(
         &mut self,
         request: &Request,
@@ -211,11 +212,12 @@ impl Connection {
     async fn exchange_frame(&mut self, limit: Duration) -> Result<Response, CallError> {
         let mut link = self.take_link().await.map_err(CallError::NotSent)?;
 
-        let exchange = async {
-            self.frame_buffer.send(&mut link.stream).await?;
-            self.frame_buffer.receive::<Response>(&mut link.stream).await
-        };
-        let response = with_timeout(limit, exchange).await.map_err(CallError::NoAnswer)?;
+        let mut stream = wire::with_stall_limit(&mut link.stream, limit);
+        self.frame_buffer.send(&mut stream).await.map_err(CallError::NoAnswer)?;
+        drop(stream);
+
+        let answer = self.frame_buffer.receive::<Response>(&mut link.stream);
+        let response = with_timeout(limit, answer).await.map_err(CallError::NoAnswer)?;
 
         self.idle_link = Some(IdleLink { link, last_used: Instant::now() });
         Ok(response)
@@ -244,8 +246,7 @@ impl Connection {
             let read = move || file.read_exact_at(&mut chunk, offset).map(|()| chunk);
             let chunk = blocking(&*self.connector.disk, read).await?;
 
-            // The timeout applies to each chunk, not to the whole transfer.
-            with_timeout(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
+            wire::send_raw(&mut wire::with_stall_limit(&mut link.stream, limit), &chunk).await?;
             offset += chunk.len() as u64;
         }
 

@@ -81,8 +81,9 @@ pub mod snapshots {
 }
 
 pub mod voting {
+    pub use crate::members::progress::Progress;
     pub use crate::members::rules::{
-        Change, LeaderView, MAX_CAUGHT_UP_LAG, Peer, VotingRules, decide, has_quorum, is_reachable,
+        Change, LeaderView, Peer, VotingRules, decide, has_quorum, is_reachable,
         removal_objection, successor,
     };
 }

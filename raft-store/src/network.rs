@@ -120,6 +120,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             target,
             replication: None,
             append_timeout: MIN_APPEND_TIMEOUT,
+            max_entries: usize::MAX,
             peer,
             quarantine: self.quarantine.clone(),
             is_muted: self.mute_switch(),
@@ -136,6 +137,8 @@ pub struct Client {
     /// None until the client first sends a heartbeat, entries or a snapshot.
     replication: Option<Connection>,
     append_timeout: Duration,
+    /// The most entries of one append. A proxy takes a whole append at once, and so hides the progress of a slow link.
+    max_entries: usize,
     peer: Arc<Peer>,
     quarantine: Quarantine,
     is_muted: Arc<AtomicBool>,
@@ -190,9 +193,9 @@ impl Client {
         Ok(response)
     }
 
-    /// Sends entries, and adapts the timeout of the next ones. A retry brings newer entries that need a sync of
+    /// Sends entries, and adapts the timeout and the number of the next ones. A retry brings newer entries that need a sync of
     /// their own, so a fixed timeout would never get an answer from a slower disk.
-    async fn send_entries(&mut self, request: &Request) -> Result<Response, CallError> {
+    async fn send_entries(&mut self, request: &Request, count: usize) -> Result<Response, CallError> {
         let since = Instant::now();
         let limit = self.append_timeout.max(self.connector.connect_timeout);
         let answer = self.replication().send_entries(request, limit).await;
@@ -200,6 +203,12 @@ impl Client {
         if !matches!(answer, Err(CallError::NotSent(_))) {
             self.append_timeout = (since.elapsed() * 2).clamp(MIN_APPEND_TIMEOUT, MAX_SYNC_TIMEOUT);
         }
+
+        self.max_entries = match &answer {
+            Err(CallError::NoAnswer(_)) if since.elapsed() >= MAX_SYNC_TIMEOUT => count.div_ceil(4),
+            Ok(_) if since.elapsed() < MAX_SYNC_TIMEOUT / 4 => self.max_entries.saturating_mul(2),
+            _ => self.max_entries,
+        };
         answer
     }
 }
@@ -209,7 +218,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if self.is_muted.load(Ordering::Relaxed) {
@@ -217,7 +226,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
 
         let since = Instant::now();
-        let is_heartbeat = rpc.entries.is_empty();
+        rpc.entries.truncate(self.max_entries);
+        let count = rpc.entries.len();
+        let is_heartbeat = count == 0;
         // Note what the member has acknowledged so far, to find out from its answer whether it has lost
         // entries.
         let sent = self.peer.acknowledged.on_send(&rpc);
@@ -228,7 +239,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let limit = self.connector.connect_timeout;
             self.replication().call(&request, limit).await
         } else {
-            self.send_entries(&request).await
+            self.send_entries(&request, count).await
         };
 
         let answer = expect_response!(result, Response::Append)?;

@@ -43,7 +43,7 @@ use admission::is_allowed_for_guests;
 use clock::ClusterClock;
 pub(crate) use receive::SnapshotReceiver;
 
-/// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.
+/// The timeout for receiving a peer's greeting or the next bytes of a snapshot, and for sending a response.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A link is closed after this long without a request. Callers stop reusing a link sooner
@@ -134,12 +134,12 @@ impl Server {
         loop {
             // Close the link if the peer is idle or stalls in the middle of a frame, so that it does not
             // count against the link limit forever.
-            let next = tokio::time::timeout(IDLE_TIMEOUT, frame.receive(&mut link.stream)).await;
+            let next = frame.receive(&mut wire::with_stall_limit(&mut link.stream, IDLE_TIMEOUT)).await;
             let request = match next {
-                Err(_timed_out) => return Ok(()),
-                Ok(Ok(request)) => request,
-                Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-                Ok(Err(error)) => return Err(error),
+                Err(error) if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::UnexpectedEof) => {
+                    return Ok(());
+                }
+                other => other?,
             };
 
             if matches!(request, Request::Append(_)) {

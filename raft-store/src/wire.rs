@@ -7,7 +7,9 @@
 //! default value.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use domain::replay::Preset;
 use domain::{BootId, ClusterId, LogIndex, Release, Reply, SinceFormat, Timestamp};
@@ -20,6 +22,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state_machine::Command;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio_io_timeout::TimeoutStream;
 
 use crate::authorization::{Bearer, CommandGroup};
 use crate::members::{MembersReply, MembersRequest};
@@ -233,6 +236,17 @@ impl Frame {
         self.0.shrink_to(MAX_RETAINED_FRAME_BYTES);
         &mut self.0
     }
+}
+
+/// Makes reads and writes fail when no byte has moved for `limit`. A limit for a whole frame would cut off a slow link.
+pub(crate) fn with_stall_limit<S>(stream: S, limit: Duration) -> Pin<Box<TimeoutStream<S>>>
+where
+    S: AsyncRead + AsyncWrite,
+{
+    let mut limited = TimeoutStream::new(stream);
+    limited.set_read_timeout(Some(limit));
+    limited.set_write_timeout(Some(limit));
+    Box::pin(limited)
 }
 
 /// Sends one value as a frame.

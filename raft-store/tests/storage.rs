@@ -73,6 +73,12 @@ fn entry(index: u64) -> EntryOf<TypeConfig> {
     EntryOf::<TypeConfig>::new(LogId::new_term_index(1, index), EntryPayload::Normal(proposal))
 }
 
+pub(crate) fn entry_of_size(index: u64, bytes: usize) -> EntryOf<TypeConfig> {
+    let command = state_machine::RemoveJobSchedule { name: "x".repeat(bytes).into() };
+    let proposal = Proposal::new(Entry::new(Timestamp(index), Command::from(command)));
+    EntryOf::<TypeConfig>::new(LogId::new_term_index(1, index), EntryPayload::Normal(proposal))
+}
+
 fn entries(range: std::ops::RangeInclusive<u64>) -> Vec<EntryOf<TypeConfig>> {
     range.map(entry).collect()
 }

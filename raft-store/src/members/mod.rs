@@ -20,6 +20,7 @@ mod link_filter;
 mod links;
 mod manager;
 pub(crate) mod messages;
+pub(crate) mod progress;
 mod removal;
 mod requests;
 pub(crate) mod rules;
@@ -72,6 +73,7 @@ use crate::state_machine::{RaftHandle, View};
 use crate::status::Leadership;
 use crate::types::{NodeAddress, TypeConfig};
 use clock::ClusterClock;
+use progress::Progress;
 use rules::{LeaderView, Peer};
 
 /// The handles and state that the membership tasks and request handlers share.
@@ -120,6 +122,9 @@ pub(crate) struct TermObservations {
     term: u64,
     /// When this leader first saw each member in the membership.
     first_seen: BTreeMap<u64, Instant>,
+    progress: BTreeMap<u64, Progress>,
+    /// See [`crate::Store::set_stalled_members`].
+    stalled: BTreeSet<NodeId>,
     /// Since when each member has been reachable and caught up.
     caught_up_since: BTreeMap<u64, Instant>,
     /// A term whose leader reported that it has no quorum. See [`crate::Store::set_quorumless_term`].
@@ -163,10 +168,12 @@ impl Members {
         let state = self.view.current().state.clone();
         let mut observations = self.observations();
         if observations.term != metrics.current_term {
-            *observations = TermObservations { term: metrics.current_term, ..TermObservations::default() };
+            let stalled = std::mem::take(&mut observations.stalled);
+            *observations = TermObservations { term: metrics.current_term, stalled, ..TermObservations::default() };
         }
 
         let membership = &metrics.membership_config;
+        let committed = metrics.local_committed.map_or(0, |id| id.index);
         let mut peers = BTreeMap::new();
         for (id, address) in membership.nodes() {
             let first_seen = *observations.first_seen.entry(*id).or_insert(now);
@@ -175,6 +182,11 @@ impl Members {
                 peer.silent_for = Duration::ZERO;
                 peer.behind = 0;
             }
+
+            let progress = observations.progress.entry(*id).or_insert(Progress::new(committed, now));
+            let delay = progress.update(replicated_index(&metrics, *id), committed, now);
+            peer.keeps_up = delay.is_some_and(|delay| delay <= self.rules.settle)
+                && !observations.stalled.contains(&NodeId(*id));
 
             let removal = state.removed.get(&NodeId(*id));
             peer.knows_removal =
@@ -191,6 +203,7 @@ impl Members {
 
         // Forget the nodes that have left.
         observations.first_seen.retain(|id, _| peers.contains_key(id));
+        observations.progress.retain(|id, _| peers.contains_key(id));
         observations.caught_up_since.retain(|id, _| peers.contains_key(id));
 
         let observed = LeaderView {
@@ -255,6 +268,7 @@ fn peer_from_metrics(
         silent_for,
         has_answered: last_answer.is_some(),
         behind,
+        keeps_up: false,
         caught_up_for: Duration::ZERO,
         knows_removal: false,
     }

@@ -15,8 +15,6 @@ use domain::settings::{DEAD_AFTER_MS, MAX_VOTERS};
 
 use crate::types::NodeAddress;
 
-/// A learner counts as caught up when it is at most this many entries behind the leader.
-pub const MAX_CAUGHT_UP_LAG: u64 = 1000;
 /// With this many voters or fewer, a dead voter is demoted only if a learner can replace it. Demoting alone
 /// gains nothing: two voters tolerate no more failures than three with one dead.
 pub(super) const MIN_FAULT_TOLERANT_VOTERS: usize = 3;
@@ -89,6 +87,8 @@ pub struct Peer {
     pub has_answered: bool,
     /// How many log entries the member lags behind the leader.
     pub behind: u64,
+    /// Whether the member has stored what was committed a moment ago, and proves its progress.
+    pub keeps_up: bool,
     /// How long the member has been continuously reachable and caught up.
     pub caught_up_for: Duration,
     /// Whether the member has received the log entry that removes it.
@@ -295,9 +295,9 @@ fn promotable_learners(observed: &LeaderView, rules: &VotingRules, voters: &BTre
     learners.into_iter().map(|(id, _)| *id).collect()
 }
 
-/// Whether the member is reachable and near the end of the log.
+/// Whether the member is reachable, and could store a new entry soon.
 pub(crate) fn is_caught_up(peer: &Peer, rules: &VotingRules) -> bool {
-    peer.silent_for <= rules.reachable_within && peer.behind <= MAX_CAUGHT_UP_LAG
+    peer.silent_for <= rules.reachable_within && peer.keeps_up
 }
 
 pub fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool {
@@ -305,7 +305,7 @@ pub fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool
 }
 
 /// Returns the change from the `old` voters to the `new` ones, if the leader stays a voter and both sets have
-/// a quorum. Joint consensus needs both quorums to commit.
+/// a quorum. Joint consensus needs both quorums to commit, and later changes wait for the new one.
 fn voter_change_if_safe(
     observed: &LeaderView,
     rules: &VotingRules,
@@ -327,7 +327,7 @@ fn voter_change_if_safe(
         return None;
     }
 
-    let both_have_quorum = has_quorum(observed, rules, old) && has_quorum(observed, rules, &new);
+    let both_have_quorum = has_quorum(observed, rules, old) && has_sound_quorum(observed, rules, &new);
     both_have_quorum.then_some(Change::Voters(new))
 }
 
@@ -335,6 +335,14 @@ fn voter_change_if_safe(
 pub fn has_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> bool {
     let reachable = voters.iter().filter(|id| is_reachable(observed, rules, **id)).count();
     reachable > voters.len() / 2
+}
+
+fn is_sound(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool {
+    id == observed.me || observed.peers.get(&id).is_some_and(|peer| is_caught_up(peer, rules))
+}
+
+fn has_sound_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> bool {
+    voters.iter().filter(|id| is_sound(observed, rules, **id)).count() > voters.len() / 2
 }
 
 /// Picks the next leader: the reachable voter with the most complete log, excluding this node and removed
@@ -358,20 +366,20 @@ pub fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) ->
     if remaining.is_empty() {
         return Some("it is the only voter, and a cluster needs at least one".to_owned());
     }
-    if has_quorum(observed, rules, &remaining) {
+    if has_sound_quorum(observed, rules, &remaining) {
         return None;
     }
 
-    let reachable = remaining.iter().filter(|id| is_reachable(observed, rules, **id)).count();
+    let sound = remaining.iter().filter(|id| is_sound(observed, rules, **id)).count();
     let missing: Vec<_> = remaining
         .iter()
-        .filter(|id| !is_reachable(observed, rules, **id))
+        .filter(|id| !is_sound(observed, rules, **id))
         .filter_map(|id| observed.peers.get(id))
         .map(|peer| peer.address.name.clone())
         .collect();
 
     Some(format!(
-        "only {reachable} of the {} remaining voters can be reached, which is not a majority; bring {} back, or \
+        "only {sound} of the {} remaining voters can be reached and keep up, which is not a majority; bring {} back, or \
          remove it first",
         remaining.len(),
         missing.join(", ")

@@ -36,6 +36,11 @@ impl Store {
         self.membership().observations().quorumless_term = term;
     }
 
+    /// Records the members that fail to prove their progress. No change of voters relies on them.
+    pub fn set_stalled_members(&self, members: std::collections::BTreeSet<NodeId>) {
+        self.membership().observations().stalled = members;
+    }
+
     /// Fetches the member list from the leader. Falls back to this node's own list if no leader answers.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();

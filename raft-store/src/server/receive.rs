@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::alias::SnapshotMetaOf;
 use parking_lot::Mutex;
 
-use super::{PEER_TIMEOUT, peer_timeout};
+use super::PEER_TIMEOUT;
 use crate::disk::blocking;
 use crate::snapshot_dir::{SnapshotDir, TemporarySnapshot};
 use crate::transport::Channel;
@@ -79,9 +79,7 @@ impl SnapshotReceiver {
         wire::send(&mut link.stream, &Response::SnapshotFrom(partial.received)).await?;
 
         while partial.received < partial.bytes {
-            let chunk = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream))
-                .await
-                .map_err(|_| peer_timeout("rest of the snapshot"))??;
+            let chunk = wire::receive_raw(&mut wire::with_stall_limit(&mut link.stream, PEER_TIMEOUT)).await?;
 
             let offset = partial.received;
             let length = chunk.len() as u64;

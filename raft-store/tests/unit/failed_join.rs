@@ -38,6 +38,7 @@ fn absent_node_is_removed_once_its_token_has_expired() {
         silent_for,
         has_answered: true,
         behind: 0,
+        keeps_up: true,
         caught_up_for: Duration::ZERO,
         knows_removal: false,
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_state::ClusterState;
 use domain::settings::MAX_VOTERS;
 use raft_store::internals::voting::{
-    Change, LeaderView, MAX_CAUGHT_UP_LAG, Peer, VotingRules, decide, has_quorum, is_reachable,
+    Change, LeaderView, Peer, Progress, VotingRules, decide, has_quorum, is_reachable,
     removal_objection, successor,
 };
 use raft_store::{NodeAddress, Voting};
@@ -37,7 +37,7 @@ fn peer(id: u64, is: Is) -> Peer {
     };
     let caught_up_for = if is == Is::Well { rules.settle } else { Duration::ZERO };
     let address = NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
-    Peer { address, silent_for, has_answered: true, behind: 0, caught_up_for, knows_removal: is == Is::Well }
+    Peer { address, silent_for, has_answered: true, behind: 0, keeps_up: true, caught_up_for, knows_removal: is == Is::Well }
 }
 
 fn observed(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> LeaderView {
@@ -86,13 +86,39 @@ fn a_learner_votes_only_when_it_was_there_and_near_for_a_while() {
     let good = observed(&well(&[1, 2]), &well(&[3]));
     for spoil in [
         (|peer: &mut Peer| peer.caught_up_for = Duration::ZERO) as fn(&mut Peer),
-        |peer| peer.behind = MAX_CAUGHT_UP_LAG + 1,
+        |peer| peer.keeps_up = false,
         |peer| peer.silent_for = Duration::from_secs(1),
     ] {
         let mut observed = good.clone();
         observed.peers.entry(3).and_modify(spoil);
         assert_eq!(decide(&observed, &rules), None);
     }
+}
+
+#[test]
+fn member_trails_by_the_age_of_what_it_has_stored() {
+    let start = tokio::time::Instant::now();
+    let mut progress = Progress::new(120, start);
+    let mut delay = |second, stored, committed| {
+        progress.update(stored, committed, start + Duration::from_secs(second)).map(|delay| delay.as_secs())
+    };
+
+    assert_eq!(delay(1, 1, 121), None);
+    assert_eq!(delay(40, 120, 160), Some(40));
+    assert_eq!(delay(41, 160, 161), Some(1));
+    assert_eq!(delay(42, 162, 162), Some(0));
+    assert_eq!(delay(50, 162, 170), Some(8));
+}
+
+#[test]
+fn no_removal_leaves_the_majority_to_a_voter_that_trails() {
+    let mut observed = observed(&well(&[1, 2, 3]), &[]);
+    observed.peers.entry(3).and_modify(|peer| peer.keeps_up = false);
+    assert!(removal_objection(&observed, &rules(), 2).is_some_and(|why| why.contains("n3")));
+    assert_eq!(removal_objection(&observed, &rules(), 3), None);
+
+    observed.removed.insert(2);
+    assert_eq!(decide(&observed, &rules()), None);
 }
 
 #[test]

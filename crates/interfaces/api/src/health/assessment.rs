@@ -1,5 +1,6 @@
 //! The health assessment, and the facts that it is computed from.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use actors::checkup::Checkup;
@@ -46,6 +47,12 @@ impl MemberFacts {
         self.answers && self.checkup.as_ref().is_none_or(is_sound)
     }
 
+    /// `shared` has the proofs with which all peers are late. A voter needs no container engine.
+    fn is_stalled(&self, shared: &BTreeSet<Task>) -> bool {
+        let is_only_slow = |proof| shared.contains(&proof) && !self.stands_still_in(proof);
+        self.overdue_proofs().any(|proof| proof != Task::EngineProof && !is_only_slow(proof))
+    }
+
     pub(super) fn applied(&self) -> Option<LogIndex> {
         self.checkup.as_ref()?.hashes.keys().next_back().copied()
     }
@@ -56,16 +63,23 @@ impl Facts {
         self.has_leader && member.applied().is_some_and(|applied| applied < self.overdue)
     }
 
+    /// Returns the members that no change of voters may rely on. A learner must not even be late with a proof.
+    pub(super) fn stalled_members(&self) -> BTreeSet<NodeId> {
+        let shared = self.shared_faults();
+        let is_unproven = |member: &MemberFacts| {
+            let is_own = |proof| proof != Task::EngineProof && !shared.contains(&proof);
+            member.checkup.is_none() || !member.stores_entries() || member.late_proofs().any(is_own)
+        };
+
+        let is_stalled = |member: &&MemberFacts| member.is_stalled(&shared) || !member.votes && is_unproven(member);
+        self.members.iter().filter(is_stalled).map(|member| member.id).collect()
+    }
+
     /// Returns how many more voters can fail before the cluster loses its quorum.
     pub(super) fn tolerated_failures(&self) -> usize {
         let shared = self.shared_faults();
-        // A voter needs no container engine.
-        let is_stalled = |member: &MemberFacts| {
-            let is_only_slow = |proof| shared.contains(&proof) && !member.stands_still_in(proof);
-            member.overdue_proofs().any(|proof| proof != Task::EngineProof && !is_only_slow(proof))
-        };
         let works =
-            |member: &&MemberFacts| member.stores_entries() && !self.is_behind(member) && !is_stalled(member);
+            |member: &&MemberFacts| member.stores_entries() && !self.is_behind(member) && !member.is_stalled(&shared);
 
         let voters = || self.members.iter().filter(|member| member.votes);
         let mut working = voters().filter(works).map(|member| member.id).collect();

@@ -197,6 +197,7 @@ impl Monitor {
         let started_at = Instant::now();
         let facts = self.gather_facts(&mut history).await;
         self.own.shared_faults.send_replace(facts.shared_faults());
+        self.own.store.set_stalled_members(facts.stalled_members());
         let report = Arc::new(Report { assessment: Assessment::from_facts(&facts), facts, started_at });
         metrics::record(&report.assessment, self.obstacles().is_empty());
         metrics::record_backup(super::last_backup_at(&report.facts));

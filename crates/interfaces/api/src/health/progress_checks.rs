@@ -28,6 +28,10 @@ impl MemberFacts {
         self.reports().filter(|report| report.is_lasting).filter_map(TaskReport::proof)
     }
 
+    pub(super) fn late_proofs(&self) -> impl Iterator<Item = Task> {
+        self.reports().filter(|report| report.failing_since.is_some()).filter_map(TaskReport::proof)
+    }
+
     /// Returns whether a proof is overdue, and not just slow: no try has ended since it was last renewed.
     pub(super) fn stands_still_in(&self, proof: Task) -> bool {
         let stands_still =
@@ -36,13 +40,11 @@ impl MemberFacts {
     }
 
     fn is_late_with(&self, proof: Task) -> bool {
-        let is_late =
-            |report: &TaskReport| report.failing_since.is_some() && report.name == proof.rules().name;
         let needs_disk = matches!(proof, Task::SyncProof | Task::ApplyProof);
         let has_slow_disk =
             self.checkup.as_ref().is_some_and(|checkup| *checkup.sync_millis >= MARGINAL_SYNC_MILLIS);
 
-        self.reports().any(is_late) || (needs_disk && has_slow_disk)
+        self.late_proofs().any(|late| late == proof) || (needs_disk && has_slow_disk)
     }
 }
 

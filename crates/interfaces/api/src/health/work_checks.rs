@@ -105,7 +105,7 @@ fn deferred_deliveries(facts: &Facts) -> Option<Finding> {
     Some(Finding::new(Notice, problem, format!("see why with `troupe delivery {id}`")))
 }
 
-/// Names the deliveries whose try takes long. Only time tells a silent git server from a large first fetch.
+/// Names the deliveries whose try takes long. A try that meets a silent server soon ends, and names it.
 fn slow_deliveries(facts: &Facts) -> Option<Finding> {
     let slow = Vec::from_iter(facts.state.pending_deliveries.iter().filter_map(|(id, ())| {
         let delivery = facts.state.deliveries.get(id)?;
