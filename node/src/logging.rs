@@ -15,7 +15,7 @@ pub(crate) const ACCESS_TARGET: &str = "access";
 /// election step with a state dump, and ractor logs actors only by number. openraft also warns several times
 /// a second about an unreachable member, which raft-store already logs once.
 const LIBRARY_DEFAULTS: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,\
-                                openraft::engine::handler=error,ractor=warn";
+                                openraft::core::raft_core=error,openraft::engine::handler=error,ractor=warn";
 
 /// Levels that `log.level` cannot override, because `ractor_cluster` logs whole payloads at debug level.
 const LIBRARY_LIMITS: &str = "ractor_cluster=warn";

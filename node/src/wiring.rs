@@ -207,7 +207,8 @@ pub(crate) async fn start(
         capacity: capacity(&config.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let sources = WorkflowSources::new(mirrors.clone(), published.rules, Isolation::in_children(program));
+    let impatient = mirrors.clone().impatient();
+    let sources = WorkflowSources::new(impatient.clone(), published.rules, Isolation::in_children(program));
     let mut parts = ActorDependencies {
         replica,
         work: Arc::new(work.clone()),
@@ -226,7 +227,7 @@ pub(crate) async fn start(
             // expansions.
             isolation: Isolation::in_children(program),
             github_app: github_app(&config.github_app)?,
-            mirrors: Some(mirrors.clone()),
+            mirrors: Some(impatient),
             ..queue::Options::default()
         },
         runner: runner::Options {

@@ -4,7 +4,7 @@
 //! This needs a forge with a redelivery API, and a commit status token that may also manage webhooks. Forges
 //! have rate limits, so a repository is checked less often while no webhooks are missing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use common::Backoff;
@@ -87,19 +87,25 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
         leader.forget_repo_failures_unless(Task::MissedWebhooks, |_, _, repo| has_token(repo));
 
         let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| has_token(repo)).collect();
+        // Each repository of a silent forge would take a whole timeout, and those of other forges would wait.
+        let mut failed_forges = HashSet::new();
         for (id, repo) in repos {
+            let forge = repo.access.status.as_ref().map(|api| &api.api_url);
             let now = Instant::now();
             let check = checks.entry(*id).or_insert_with(|| RepoCheck::new(repo, interval, now));
             if check.version != repo.version {
                 // Start over, because the new settings may contain a different token.
                 *check = RepoCheck::new(repo, interval, now);
             }
-            if check.due_at > now {
+            if check.due_at > now || failed_forges.contains(&forge) {
                 continue;
             }
 
             let resending = resend_missed(&leader, &client, *id, repo, &mut check.missed);
             let Some(result) = stop.run_until_cancelled(resending).await else { return Ok(()) };
+            if matches!(&result, Err(CheckError::Forge(failed)) if failed.retry_after().is_some()) {
+                failed_forges.insert(forge);
+            }
             record_health(&leader, repo, &result);
             check.schedule_next(repo, interval, result);
         }

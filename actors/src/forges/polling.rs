@@ -4,7 +4,7 @@
 //! `forge_sync` does that. This task decides when each repository is polled, and reports failed polls to the
 //! health checks.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
@@ -19,8 +19,10 @@ use tokio_util::sync::CancellationToken;
 use crate::leader::LeaderContext;
 use crate::wakeups::ticker;
 
-/// Each poll is a git process. Several run at once, so that a slow server delays no other.
-const MAX_POLLS: usize = 16;
+/// Each poll is a git process.
+const MAX_POLLS: usize = 64;
+/// Leaves room for the other servers while one is slow.
+const MAX_POLLS_PER_SERVER: usize = 16;
 
 #[derive(Clone, Copy)]
 struct Poll {
@@ -32,7 +34,8 @@ struct Poll {
 /// What this leader knows about the polls of each repository.
 #[derive(Default)]
 struct PollSchedule {
-    running: HashSet<RepoId>,
+    /// The server of each running poll.
+    running: HashMap<RepoId, String>,
     /// A repository without an entry is due at once.
     last_started: HashMap<RepoId, Instant>,
     /// The repositories whose last poll has failed, each with the version of its settings at that time.
@@ -69,8 +72,10 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             wants_polls && starts_runs
         });
 
-        for poll in schedule.due_polls(&state) {
-            schedule.record_start(poll);
+        for (poll, url) in schedule.due_polls(&state) {
+            if !schedule.try_start(poll, url) {
+                continue;
+            }
             let connector = leader.connector.clone();
             let mirrors = mirrors.clone();
             polls.spawn(async move { (poll, Box::pin(connector.poll(&mirrors, poll.repo)).await) });
@@ -93,27 +98,36 @@ impl PollSchedule {
         }
     }
 
-    /// Returns the polls to start now. If there is no room for all, those that have waited longest go first.
-    fn due_polls(&self, state: &ClusterState) -> Vec<Poll> {
+    /// Returns the polls that are due, with their clone URLs. Those that have waited longest come first.
+    fn due_polls<'a>(&self, state: &'a ClusterState) -> Vec<(Poll, &'a str)> {
         let mut due = Vec::new();
         for (id, repo) in state.repos.iter() {
             let interval = Duration::from_secs((*repo.poll_seconds).into());
-            if interval.is_zero() || self.running.contains(id) {
+            if interval.is_zero() || self.running.contains_key(id) {
                 continue;
             }
             if self.last_started.get(id).is_none_or(|last| last.elapsed() >= interval) {
-                due.push(Poll { repo: *id, version: repo.version });
+                due.push((Poll { repo: *id, version: repo.version }, repo.clone_url.as_str()));
             }
         }
 
-        due.sort_by_cached_key(|poll| (self.last_started.get(&poll.repo).copied(), poll.repo));
-        due.truncate(MAX_POLLS - self.running.len());
+        due.sort_by_cached_key(|(poll, _)| (self.last_started.get(&poll.repo).copied(), poll.repo));
         due
     }
 
-    fn record_start(&mut self, poll: Poll) {
-        self.running.insert(poll.repo);
+    /// Returns false if there is no room for the poll.
+    fn try_start(&mut self, poll: Poll, url: &str) -> bool {
+        if self.running.len() >= MAX_POLLS {
+            return false;
+        }
+        let server = git::CloneUrl::parse(url).map(|url| url.server()).unwrap_or_default();
+        if self.running.values().filter(|other| **other == server).count() >= MAX_POLLS_PER_SERVER {
+            return false;
+        }
+
+        self.running.insert(poll.repo, server);
         self.last_started.insert(poll.repo, Instant::now());
+        true
     }
 
     /// Records a poll's result here, and for the health checks.

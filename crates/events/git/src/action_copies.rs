@@ -140,7 +140,7 @@ impl Error {
             Self::Refused { source, .. } => {
                 !matches!(source, Refused::Private { .. } | Refused::Never { .. })
             }
-            Self::TimedOut { .. } => true,
+            Self::TimedOut { .. } | Self::Silent { .. } => true,
             _ => false,
         }
     }

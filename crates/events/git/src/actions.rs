@@ -14,7 +14,6 @@ use super::checkout::components;
 use super::fetch::Wanted;
 use super::git::Git;
 use super::placing::{change_owner, clear, open_target};
-use super::remote::Remote;
 use super::remote_refs::HEAD;
 use super::staging::{self, Commit};
 use super::text::contains_any;
@@ -345,7 +344,7 @@ impl Mirrors {
         to: &str,
     ) -> Result<(), Error> {
         remove_stale_locks(mirror).await?;
-        let remote = Remote::open(&repository.url, repository.trust, &self.root, mirror).await?;
+        let remote = self.open_remote(&repository.url, repository.trust, mirror).await?;
         let git = Git::new(mirror, self.fetch_timeout).with_remote(&remote);
         let fetch = |how: &[&str], what: &[&str]| {
             let mut args = vec!["fetch", "--quiet", "--no-tags", "--no-recurse-submodules"];

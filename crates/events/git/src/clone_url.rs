@@ -111,6 +111,12 @@ impl CloneUrl {
         git_url::redacted(&self.url)
     }
 
+    /// Returns the server's host, and its port if that is not the usual one.
+    #[must_use]
+    pub fn server(&self) -> String {
+        self.url()[url::Position::BeforeHost..url::Position::AfterPort].to_owned()
+    }
+
     pub(super) fn url(&self) -> &Url {
         &self.url
     }

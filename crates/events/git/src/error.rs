@@ -20,6 +20,8 @@ pub enum Error {
     },
     #[error("git {action} timed out after {}", common::duration::format(seconds.saturating_mul(1000)))]
     TimedOut { action: String, seconds: u64 },
+    #[error("{server} does not answer")]
+    Silent { server: String },
     #[error("git {action} wrote more than {limit} bytes; the repository is too large for this operation")]
     TooMuchOutput { action: String, limit: usize },
     #[error(

@@ -6,7 +6,6 @@ use std::time::Instant;
 use egress::Trust;
 
 use super::git::Git;
-use super::remote::Remote;
 use super::upkeep::remove_stale_locks;
 use super::{CloneUrl, Error, Mirrors, Source, check_ref, is_commit_id};
 
@@ -65,7 +64,7 @@ impl Mirrors {
         }
         let begun = Instant::now();
         remove_stale_locks(dir).await?;
-        let remote = Remote::open(from, trust, &self.root, dir).await?;
+        let remote = self.open_remote(from, trust, dir).await?;
         let git = Git::new(dir, self.fetch_timeout).with_remote(&remote);
         let fetch = [
             "fetch",
@@ -125,7 +124,7 @@ impl Mirrors {
         refspec: &str,
     ) -> Result<bool, Error> {
         remove_stale_locks(dir).await?;
-        let remote = Remote::open(url, trust, &self.root, dir).await?;
+        let remote = self.open_remote(url, trust, dir).await?;
         let args = [
             "fetch",
             "--quiet",

@@ -73,7 +73,7 @@ impl<'a> Git<'a> {
         let tunnel = self.remote.and_then(|remote| remote.tunnel.as_ref());
         let mut tries = 1..MAX_RELAY_TRIES;
         loop {
-            let ended = self.run_accepting(args, 0).await;
+            let ended = self.run_unless_silent(args).await;
             let may_repeat = match (&ended, tunnel) {
                 (Err(Error::Failed { .. } | Error::TimedOut { .. }), Some(tunnel)) => {
                     tries.next().is_some() && tunnel.was_interrupted().await
@@ -84,6 +84,19 @@ impl<'a> Git<'a> {
                 return Ok(ended?.1);
             }
         }
+    }
+
+    async fn run_unless_silent<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<(bool, Vec<u8>), Error> {
+        let command = self.run_accepting(args, 0);
+        let Some(remote @ Remote { server: Some(server), .. }) = self.remote else { return command.await };
+        Box::pin(server.run(command, |patience| self.begins_answer(remote, patience))).await
+    }
+
+    /// Asks the server for its refs, and stops at git's trace of the first packet. A refusal is an answer too.
+    async fn begins_answer(&self, remote: &Remote, patience: Duration) -> bool {
+        let mut command = self.command(&["ls-remote", "--end-of-options", &remote.url]);
+        command.env("GIT_TRACE_PACKET", "/dev/stdout");
+        tokio::time::timeout(patience, run_until_limit(&mut command, "ls-remote", 1)).await.is_ok()
     }
 
     /// Runs a git command that uses exit code 1 to mean "no". Returns whether it exited with 0, and its

@@ -47,6 +47,7 @@ mod relay;
 mod relay_server;
 mod remote;
 mod remote_refs;
+mod silence;
 mod source;
 mod spare;
 mod spare_packs;

@@ -33,6 +33,8 @@ pub(super) struct Remote {
     pub(super) env: Vec<(String, String)>,
     pub(super) credentials: Credentials,
     pub(super) tunnel: Option<Tunnel>,
+    /// Set if commands give up on a silent server.
+    pub(super) server: Option<std::sync::Arc<super::silence::Server>>,
     // The file with the SSH key or the CAs, deleted with this value.
     _file: Option<NamedTempFile>,
 }
@@ -52,6 +54,7 @@ impl Remote {
             env: Vec::new(),
             credentials: url.credentials().clone(),
             tunnel: None,
+            server: None,
             _file: None,
         };
         if let Credentials::Relayed(access) = url.credentials() {

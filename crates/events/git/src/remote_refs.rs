@@ -7,7 +7,6 @@ use egress::Trust;
 use super::action_repository::{add_context, missing};
 use super::clone_url::Credentials;
 use super::git::Git;
-use super::remote::Remote;
 use super::{
     ActionRepository, CloneUrl, CredentialCheckError, Error, Mirrors, ResolvedRef, check_ref, is_commit_id,
 };
@@ -78,7 +77,7 @@ impl Mirrors {
         let mirror = self.action_mirror(repository);
         self.run_operation(|| async {
             drop(self.open_action_mirror(&mirror).await?);
-            let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
+            let remote = self.open_remote(&repository.url, repository.trust, &mirror).await?;
             let mut args = vec!["ls-remote"];
             args.extend(options);
             args.extend(["--end-of-options", &remote.url]);

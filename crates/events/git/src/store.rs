@@ -8,12 +8,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use egress::Trust;
 use domain::{CloneCredential, Repo, RepoId, Sealed};
 use parking_lot::Mutex;
 use secrets::{Purpose, Vault};
 
 use super::git::Git;
 use super::relay::{Relay, RelayAccess};
+use super::remote::Remote;
+use super::silence::Servers;
 use super::upkeep::usage::Usage;
 use super::{AccessError, CloneUrl, Error, is_commit_id};
 
@@ -32,6 +35,8 @@ pub struct Mirrors {
     pub(super) relay: Option<Arc<dyn Relay>>,
     pub(super) action_copies: Option<Arc<dyn crate::ActionCopies>>,
     pub(super) usage: Arc<Mutex<Usage>>,
+    /// See [`Mirrors::impatient`].
+    servers: Option<Arc<Servers>>,
     /// When the last successful fetch began. See [`Mirrors::has_fetched`] for the keys.
     fetched: Arc<Mutex<HashMap<PathBuf, Instant>>>,
 }
@@ -48,8 +53,21 @@ impl Mirrors {
             relay: None,
             action_copies: None,
             usage: Arc::default(),
+            servers: None,
             fetched: Arc::default(),
         }
+    }
+
+    /// Makes commands fail early while their server is silent. For work that is tried again later, unlike a job's.
+    #[must_use]
+    pub fn impatient(self) -> Self {
+        Self { servers: Some(Arc::default()), ..self }
+    }
+
+    pub(super) async fn open_remote(&self, url: &CloneUrl, trust: Trust, mirror: &Path) -> Result<Remote, Error> {
+        let mut remote = Remote::open(url, trust, &self.root, mirror).await?;
+        remote.server = self.servers.as_ref().map(|servers| servers.get(url.server()));
+        Ok(remote)
     }
 
     /// Sets the vault that decrypts repository credentials.

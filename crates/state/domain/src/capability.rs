@@ -183,7 +183,7 @@ capabilities! {
         RecordedDeployments,
         /// A run records that its cancel was forced.
         ForcedCancels,
-        /// A commit's status is sent again when its delivery waits for the server of an action.
+        /// A commit's status is sent again when its delivery waits for a git server, or for that of an action.
         ActionWaits,
         /// Jobs with GitHub's hosted labels get empty named volumes.
         EmptyVolumes,

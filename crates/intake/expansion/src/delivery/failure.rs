@@ -50,6 +50,7 @@ impl From<Error> for ExpansionError {
             | Error::TooManyChanges
             | Error::Trial { .. }
             | Error::TooLarge { .. } => Self::Permanent(ErrorMessage::from_error(error)),
+            Error::Silent { server } => Self::Unavailable(domain::git_wait_reason(&server).as_str().into()),
             Error::Io { .. }
             | Error::Failed { .. }
             | Error::Refused { .. }

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use domain::{ActionSource, MaterialKind, Materials, Timestamp};
 use egress::Refused;
@@ -19,9 +18,6 @@ use crate::published::ActionRules;
 
 /// How long a commit may stand in for its ref after the server has last confirmed it.
 const MAX_CONFIRMATION_AGE_MILLIS: u64 = 24 * 3600 * 1000;
-/// A server that takes this long to fail is silent. A quick failure may concern a single repository.
-const SILENCE: Duration = Duration::from_secs(10);
-
 pub struct ActionPins {
     mirrors: Mirrors,
     rules: Arc<ActionRules>,
@@ -176,11 +172,10 @@ impl ActionPins {
             return stand_in(error, self.mirrors.last_known_action(repository, git_ref));
         }
 
-        let asked_at = Instant::now();
         let found = match self.mirrors.ask_for_action(repository, git_ref).await {
             Ok(found) => found,
             Err(error) if error.is_outage() => {
-                if asked_at.elapsed() >= SILENCE {
+                if matches!(error, Error::Silent { .. } | Error::TimedOut { .. }) {
                     fallback.silent_servers.lock().insert(server.to_owned(), error.to_string());
                 }
                 return stand_in(error.to_string(), self.mirrors.last_known_action(repository, git_ref));

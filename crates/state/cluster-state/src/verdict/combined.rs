@@ -22,14 +22,14 @@ pub struct CommitVerdict {
     pub gaps: Vec<VerdictGap>,
     /// Whether any event of the commit, or one that follows its runs, is still to be expanded.
     pub has_pending_delivery: bool,
-    /// Why [`VerdictGap::Expanding`] lasts, if the server of an action is down.
-    pub action_wait: Option<String>,
+    /// Why [`VerdictGap::Expanding`] lasts, if a git server is down.
+    pub server_wait: Option<String>,
 }
 
 impl CommitVerdict {
     #[must_use]
     pub fn describe_gap(&self, gap: VerdictGap) -> String {
-        match (gap, &self.action_wait) {
+        match (gap, &self.server_wait) {
             (VerdictGap::Expanding, Some(wait)) => wait.clone(),
             _ => gap.to_string(),
         }
@@ -177,8 +177,8 @@ impl ClusterState {
             names_commit(one, commit) || results.iter().any(|run| one.event.cause == Some(run.id))
         });
         let mut unexpanded = self.unexpanded_deliveries_of(repo).filter(|one| names_commit(one, commit));
-        let action_wait = unexpanded.find_map(Delivery::action_wait).map(str::to_owned);
-        CommitVerdict { result, works, gaps, has_pending_delivery, action_wait }
+        let server_wait = unexpanded.find_map(Delivery::server_wait).map(str::to_owned);
+        CommitVerdict { result, works, gaps, has_pending_delivery, server_wait }
     }
 
     /// Returns whether a delivery's runs count for the combined status of their commit.

@@ -75,6 +75,13 @@ pub const ONLY_TRIGGERS: &str = "(triggers)";
 
 /// Ends the first part of the reason of a delivery that waits for the server of an action.
 const ACTION_WAIT_END: &str = ", the server of an action";
+const GIT_WAIT_END: &str = ", the git server";
+
+/// Returns a reason for a retry that [`Delivery::server_wait`] recognises.
+#[must_use]
+pub fn git_wait_reason(server: &str) -> String {
+    format!("waiting for {server}{GIT_WAIT_END}: it does not answer")
+}
 
 /// Returns a reason for a retry that [`Delivery::action_wait`] recognises.
 #[must_use]
@@ -83,12 +90,18 @@ pub fn action_wait_reason(server: &str, details: &str) -> String {
 }
 
 impl Delivery {
-    /// Says for which action's server the next try waits. Leaves out the details, which do not belong on the forge.
+    /// Says for which server the next try waits. Leaves out the details, which do not belong on the forge.
     #[must_use]
-    pub fn action_wait(&self) -> Option<&str> {
+    pub fn server_wait(&self) -> Option<&str> {
         let DeliveryState::Pending { reason, .. } = &self.state else { return None };
         let (summary, _) = reason.split_once(": ")?;
-        summary.ends_with(ACTION_WAIT_END).then_some(summary)
+        [ACTION_WAIT_END, GIT_WAIT_END].iter().any(|end| summary.ends_with(end)).then_some(summary)
+    }
+
+    /// Like [`Self::server_wait`], only for the server of an action.
+    #[must_use]
+    pub fn action_wait(&self) -> Option<&str> {
+        self.server_wait().filter(|summary| summary.ends_with(ACTION_WAIT_END))
     }
 
     /// Returns false for a delivery that only reads the triggers, unless it stands for the push of a job.

@@ -191,7 +191,7 @@ impl ApplyCommand for DeferDelivery {
         context.state.deliveries.update(&id, |d| d.state = state);
 
         // Not after every try, because GitHub takes only 1,000 statuses of one name for a commit.
-        let is_news = |one: &Delivery| one.action_wait().is_some() && one.tries.is_power_of_two();
+        let is_news = |one: &Delivery| one.server_wait().is_some() && one.tries.is_power_of_two();
         if context.has(Capability::ActionWaits) && context.state.deliveries.get(&id).is_some_and(is_news) {
             context.queue_status_of_delivery(id);
         }
