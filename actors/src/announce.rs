@@ -21,13 +21,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub async fn keep_announced(
     vault: &Vault,
     own_settings: Arc<Values>,
+    own_url: String,
     replica: &dyn Replica,
     node: NodeId,
     tasks: &TaskBoard,
 ) {
     let mut ticker = ticker(CHECK_INTERVAL);
     let mut key_changes = vault.changes();
-    let settings = Arc::new(Retention::fill_in(Values::clone(&own_settings)));
+    let without_url = Arc::new(Retention::fill_in(Values::clone(&own_settings)));
+    let mut with_url = Arc::clone(&without_url);
+    Arc::make_mut(&mut with_url).extend([domain::settings::PEER_URL.with(own_url)]);
 
     loop {
         let state = replica.state();
@@ -42,8 +45,9 @@ pub async fn keep_announced(
                 announce(replica, tasks, "keys for secrets", command).await;
             }
         }
-        if state.announced_settings.get(&node) != Some(&settings) {
-            let command = Command::from(AnnounceSettings { node, values: Arc::clone(&settings) });
+        let settings = if state.release.has(domain::Capability::PeerUrls) { &with_url } else { &without_url };
+        if state.announced_settings.get(&node) != Some(settings) {
+            let command = Command::from(AnnounceSettings { node, values: Arc::clone(settings) });
             if can_propose(&command) {
                 announce(replica, tasks, "settings", command).await;
             }

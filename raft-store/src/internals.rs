@@ -83,8 +83,7 @@ pub mod snapshots {
 pub mod voting {
     pub use crate::members::progress::Progress;
     pub use crate::members::rules::{
-        Change, LeaderView, Peer, VotingRules, decide, has_quorum, is_reachable,
-        removal_objection, successor,
+        Change, LeaderView, Peer, VotingRules, decide, has_quorum, is_reachable, removal_objection, successor,
     };
 }
 

@@ -136,7 +136,9 @@ impl Server {
             // count against the link limit forever.
             let next = frame.receive(&mut wire::with_stall_limit(&mut link.stream, IDLE_TIMEOUT)).await;
             let request = match next {
-                Err(error) if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::UnexpectedEof) => {
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::UnexpectedEof) =>
+                {
                     return Ok(());
                 }
                 other => other?,

@@ -50,8 +50,10 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             let Entry::Vacant(entry) = watchers.entry((name.clone(), connection.version)) else { continue };
             let connector = leader.connector.clone();
             let board = leader.tasks().clone();
+            let gateway = leader.gateway.clone();
+            let linked = Arc::new(move || gateway.peers_up());
             let watcher =
-                connector.watch(name.clone(), connection.version, leader.options.missed_every, board);
+                connector.watch(name.clone(), connection.version, leader.options.missed_every, board, linked);
             entry.insert(running.spawn(watcher));
         }
     }

@@ -70,6 +70,6 @@ pub async fn sign_in(
     let CreatedToken { id, token, .. } = create_admin_token(config).await?;
     let done = format!("signed in to {} as administrator, with the new token {id}", addrs.join(","));
     let result = serde_json::json!({ "addrs": addrs, "token_id": id });
-    SavedLogins::remember(SavedLogin { addrs, token, ca_cert, ca_mark: None })?;
+    SavedLogins::remember(SavedLogin { addrs, peers: Vec::new(), token, ca_cert, ca_mark: None })?;
     super::output::print_result(&result, &done, json)
 }

@@ -96,7 +96,19 @@ impl Config {
                 chosen.insert(name.to_owned(), value.clone());
             }
         }
+
+        let mirrors = self.registry_mirrors();
+        if !mirrors.is_empty() {
+            chosen.insert("runner.registries".to_owned(), mirrors.into());
+        }
         toml::to_string(&chosen)
+    }
+
+    /// Returns `runner.registries` without the logins, whose files are on this machine.
+    pub(super) fn registry_mirrors(&self) -> toml::Table {
+        let with_mirror = self.runner.registries.iter().filter(|(_, registry)| !registry.mirror.is_empty());
+        let entry = |mirror: &str| toml::Table::from_iter([("mirror".to_owned(), mirror.into())]);
+        with_mirror.map(|(host, registry)| (host.clone(), entry(&registry.mirror).into())).collect()
     }
 }
 

@@ -12,7 +12,7 @@ use super::{Config, Error, MASK, Role, Scalar, extract, setting};
 const BINDING: [&str; 4] =
     ["leases.leader_ms", "leases.node_ms", "leases.safe_job_ms", "runner.max_log_bytes"];
 /// These, and the section `image`, apply unless the worker has another value than the default.
-const SUGGESTED: [&str; 9] = [
+const SUGGESTED: [&str; 10] = [
     "actions.source",
     "actions.sources",
     "actions.node_url",
@@ -22,6 +22,7 @@ const SUGGESTED: [&str; 9] = [
     "runner.default_image",
     "runner.engine_image",
     "runner.images",
+    "runner.registries",
 ];
 
 impl Config {
@@ -51,12 +52,14 @@ impl Config {
             .chain(self.image.shared().into_keys().map(|name| name.to_string()))
     }
 
-    /// Leaves out the credentials in URLs.
+    /// Leaves out the credentials in URLs, and the logins of registries.
     pub(crate) fn settings_for_workers(&self) -> String {
         let own = Table::try_from(self.clone().masked()).unwrap_or_default();
         let names = BINDING.into_iter().map(str::to_owned).chain(self.suggested_names());
         let chosen = names.filter_map(|name| Some((name.clone(), setting(&own, &name)?.clone())));
-        Table::from_iter(chosen).to_string().replace(&format!("{MASK}@"), "")
+        let mut chosen = Table::from_iter(chosen);
+        chosen.insert("runner.registries".to_owned(), self.registry_mirrors().into());
+        chosen.to_string().replace(&format!("{MASK}@"), "")
     }
 
     pub(crate) fn with_welcome(&self, welcome: &Welcome) -> Result<Self, Error> {

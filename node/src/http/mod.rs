@@ -136,6 +136,9 @@ async fn route(api: &Arc<Api>, request: Request) -> Response {
     let mut request = request.with_memory_budget(&api.body_memory);
     api.catch_up_for(&mut request).await;
     let may_be_stale = request.may_be_stale;
+    let wants_urls = request.header(api::URLS_HEADER).is_some()
+        && request.header("authorization").is_some()
+        && request.segments.first().is_some_and(|root| root == "v1");
 
     let below_prefix = |page| web::path_prefix::add(api.http.public_origin_and_path().1, page).boxed();
     let mut response = if web::serves(&request) {
@@ -151,6 +154,12 @@ async fn route(api: &Arc<Api>, request: Request) -> Response {
         }
     };
 
+    if wants_urls
+        && response.status().is_success()
+        && let Ok(urls) = HeaderValue::try_from(api.client_urls())
+    {
+        response.headers_mut().insert(api::URLS_HEADER, urls);
+    }
     if may_be_stale {
         response.headers_mut().insert(api::STALE_HEADER, HeaderValue::from_static("true"));
     }

@@ -174,8 +174,14 @@ impl Server {
         let exporter = trace_destination
             .map(|to| TraceExporter::new(to, store.clone(), base_url.clone(), board.clone()));
         let http_port = config.http.proxies.is_empty().then_some(http_addr.port());
-        let notify =
-            notify::Settings { base_url, http_port, vault: vault.clone(), mailer, ..Default::default() };
+        let notify = notify::Settings {
+            base_url,
+            own_url: config.http.own_url(&advertised),
+            http_port,
+            vault: vault.clone(),
+            mailer,
+            ..Default::default()
+        };
         let access = PeerAccess {
             store: store.clone(),
             cluster_addr,
@@ -411,9 +417,11 @@ fn watch_secret_keys(
 ) -> Option<Arc<Notify>> {
     let announced = (vault.clone(), Arc::new(config.shared_settings()), store.clone(), process.board.clone());
     let node = process.node;
+    let url = config.http.own_url(&process.advertised_http_addr(config));
     process.services.add("announcer", move || {
+        let url = url.clone();
         let (vault, settings, store, board) = announced.clone();
-        async move { actors::announce::keep_announced(&vault, settings, &store, node, &board).await }
+        async move { actors::announce::keep_announced(&vault, settings, url, &store, node, &board).await }
     });
 
     let file = &config.secrets.key_file;

@@ -169,7 +169,8 @@ impl Members {
         let mut observations = self.observations();
         if observations.term != metrics.current_term {
             let stalled = std::mem::take(&mut observations.stalled);
-            *observations = TermObservations { term: metrics.current_term, stalled, ..TermObservations::default() };
+            *observations =
+                TermObservations { term: metrics.current_term, stalled, ..TermObservations::default() };
         }
 
         let membership = &metrics.membership_config;

@@ -79,7 +79,8 @@ impl SnapshotReceiver {
         wire::send(&mut link.stream, &Response::SnapshotFrom(partial.received)).await?;
 
         while partial.received < partial.bytes {
-            let chunk = wire::receive_raw(&mut wire::with_stall_limit(&mut link.stream, PEER_TIMEOUT)).await?;
+            let chunk =
+                wire::receive_raw(&mut wire::with_stall_limit(&mut link.stream, PEER_TIMEOUT)).await?;
 
             let offset = partial.received;
             let length = chunk.len() as u64;

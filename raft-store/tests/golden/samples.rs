@@ -551,6 +551,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         scopes: vec!["s".to_owned()],
         app_url: "p".to_owned(),
         has_forge_names: false.into(),
+        sign_in_urls: Vec::new().into(),
     });
     let profile = Arc::new(Profile {
         name: "n".into(),
@@ -585,6 +586,15 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         state_machine::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }
             .into(),
         state_machine::RemoveConnection { name: name.clone() }.into(),
+        state_machine::RecordAddresses {
+            name: name.clone(),
+            version: Fence(1),
+            change: state_machine::AddressChange::Webhooks(domain::WebhookTargets {
+                current: vec![text()],
+                changing: Vec::new(),
+            }),
+        }
+        .into(),
         state_machine::ReportConnection {
             name: name.clone(),
             version: Fence(1),

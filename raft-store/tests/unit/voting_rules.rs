@@ -6,8 +6,8 @@ use std::time::Duration;
 use cluster_state::ClusterState;
 use domain::settings::MAX_VOTERS;
 use raft_store::internals::voting::{
-    Change, LeaderView, Peer, Progress, VotingRules, decide, has_quorum, is_reachable,
-    removal_objection, successor,
+    Change, LeaderView, Peer, Progress, VotingRules, decide, has_quorum, is_reachable, removal_objection,
+    successor,
 };
 use raft_store::{NodeAddress, Voting};
 
@@ -37,7 +37,15 @@ fn peer(id: u64, is: Is) -> Peer {
     };
     let caught_up_for = if is == Is::Well { rules.settle } else { Duration::ZERO };
     let address = NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
-    Peer { address, silent_for, has_answered: true, behind: 0, keeps_up: true, caught_up_for, knows_removal: is == Is::Well }
+    Peer {
+        address,
+        silent_for,
+        has_answered: true,
+        behind: 0,
+        keeps_up: true,
+        caught_up_for,
+        knows_removal: is == Is::Well,
+    }
 }
 
 fn observed(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> LeaderView {

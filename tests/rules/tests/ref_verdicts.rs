@@ -212,6 +212,7 @@ pub fn add_people(cluster: &mut Cluster) -> [Arc<str>; 2] {
         scopes: Vec::new(),
         app_url: String::new(),
         has_forge_names: false.into(),
+        sign_in_urls: Vec::new().into(),
     };
     cluster.done(PutConnection { name: "forge".into(), settings: settings.into(), expected_version: None });
     [(21, "ada", Right::Admin), (22, "bob", Right::Submit)].map(|(id, name, right)| {

@@ -39,6 +39,7 @@ pub fn with_people(mut cluster: Cluster) -> Cluster {
         scopes: Vec::new(),
         app_url: String::new(),
         has_forge_names: false.into(),
+        sign_in_urls: Vec::new().into(),
     };
     cluster.done(state_machine::PutConnection {
         name: "forge".into(),

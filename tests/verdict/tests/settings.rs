@@ -63,6 +63,7 @@ impl World {
             scopes: Vec::new(),
             app_url: String::new(),
             has_forge_names: false.into(),
+            sign_in_urls: Vec::new().into(),
         };
         self.must(PutConnection {
             name: CONNECTION.into(),

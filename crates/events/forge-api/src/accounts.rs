@@ -4,8 +4,19 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::request::Call;
+use crate::request::{Call, if_permitted};
 use crate::{Account, Error, ForgeApi};
+
+const APPLICATION_NAME: &str = "Troupe";
+
+/// An OAuth application that the token's account has registered.
+#[derive(Debug, Deserialize)]
+pub struct OAuthApplication {
+    id: u64,
+    name: String,
+    client_id: String,
+    pub redirect_uris: Vec<String>,
+}
 
 impl ForgeApi<'_> {
     pub async fn account(&self) -> Result<Account, Error> {
@@ -47,8 +58,7 @@ impl ForgeApi<'_> {
     /// instance's administrators may do this.
     pub async fn create_oauth_application(
         &self,
-        name: &str,
-        redirect_url: &str,
+        redirect_urls: &[String],
     ) -> Result<(String, String), Error> {
         #[derive(Deserialize)]
         struct Application {
@@ -58,7 +68,7 @@ impl ForgeApi<'_> {
             client_secret: String,
         }
         let purpose = "create an OAuth application";
-        let Some((path, body)) = self.platform()?.oauth_application(name, redirect_url) else {
+        let Some((path, body)) = self.platform()?.oauth_application(APPLICATION_NAME, redirect_urls) else {
             return Err(Error::Invalid(format!(
                 "cannot {purpose}: {} needs an App instead",
                 self.conventions()?.title
@@ -66,5 +76,37 @@ impl ForgeApi<'_> {
         };
         let created: Application = self.json(Call::post(purpose, path, &body)).await?;
         Ok((created.client_id, created.client_secret))
+    }
+
+    /// Finds an application that [`Self::create_oauth_application`] may have made. None if the forge cannot change it.
+    pub async fn own_oauth_application(&self, client_id: &str) -> Result<Option<OAuthApplication>, Error> {
+        let platform = self.platform()?;
+        let found =
+            platform.oauth_application(APPLICATION_NAME, &[]).filter(|_| platform.edits_applications());
+        let Some((path, _)) = found else { return Ok(None) };
+
+        let all: Vec<OAuthApplication> =
+            if_permitted(self.pages("list the OAuth applications", path).all().await)?;
+        Ok(all.into_iter().find(|one| one.client_id == client_id && one.name == APPLICATION_NAME))
+    }
+
+    /// Replaces an application's redirect URLs. Returns its new secret: the old one stops working.
+    pub async fn change_oauth_application(
+        &self,
+        application: &OAuthApplication,
+        redirect_urls: &[String],
+    ) -> Result<String, Error> {
+        #[derive(Deserialize)]
+        struct Changed {
+            client_secret: String,
+        }
+        let purpose = "change the OAuth application";
+        let request = self.platform()?.oauth_application(APPLICATION_NAME, redirect_urls);
+        let (list, body) = request.ok_or_else(|| Error::Invalid(format!("cannot {purpose}")))?;
+
+        let path = format!("{list}/{}", application.id);
+        let changed: Changed =
+            self.json(Call { method: "PATCH", ..Call::post(purpose, &path, &body) }).await?;
+        Ok(changed.client_secret)
     }
 }

@@ -33,6 +33,7 @@ mod response;
 mod statuses;
 mod webhooks;
 
+pub use accounts::OAuthApplication;
 pub use api::ForgeApi;
 pub use client::{ForgeClient, now_seconds};
 pub use comments::FailureComment;
@@ -49,4 +50,4 @@ pub use model::{
     OpenPullRequest,
 };
 pub use response::ForgeResponse;
-pub use webhooks::NewWebhook;
+pub use webhooks::{ExistingWebhooks, NewWebhook};

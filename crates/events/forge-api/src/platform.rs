@@ -38,7 +38,12 @@ pub(crate) trait Platform: Sync {
     }
 
     /// Returns the path and the body that register an OAuth application. None if the forge needs an App instead.
-    fn oauth_application(&self, name: &str, redirect_url: &str) -> Option<(&'static str, Value)>;
+    fn oauth_application(&self, name: &str, redirect_urls: &[String]) -> Option<(&'static str, Value)>;
+
+    /// Whether the path of [`Self::oauth_application`] also lists and changes applications.
+    fn edits_applications(&self) -> bool {
+        false
+    }
 
     /// Returns the body that creates a repository's webhook. None if an App's webhook serves all repositories.
     fn new_webhook(&self, webhook: &NewWebhook<'_>) -> Option<Value>;

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use crate::request::{Call, if_found};
-use crate::{Error, ForgeApi, ForgeRepo};
+use crate::{Error, ForgeApi};
 
 #[derive(Deserialize)]
 struct Hook {
@@ -33,46 +33,51 @@ pub struct NewWebhook<'a> {
     pub checks_certificate: bool,
 }
 
-fn without_scheme(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest)
+/// What happens to a webhook of the cluster that has a wanted URL already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExistingWebhooks {
+    Keep,
+    /// Its secret may be wrong, or the forge may have switched it off.
+    Replace,
 }
 
 impl ForgeApi<'_> {
-    /// Creates a webhook for all events that can start a workflow. First removes those whose URL starts with
-    /// `replaces_prefix`, so it can be repeated.
-    pub async fn put_webhook(
+    /// Gives a repository the `wanted` webhooks, and removes the others whose URL `is_own` accepts. It removes last, so
+    /// that no event is missed. It can be repeated.
+    pub async fn put_webhooks(
         &self,
-        repo: &ForgeRepo,
-        webhook: &NewWebhook<'_>,
-        replaces_prefix: &str,
+        full_name: &str,
+        wanted: &[NewWebhook<'_>],
+        is_own: impl Fn(&str) -> bool,
+        existing: ExistingWebhooks,
     ) -> Result<(), Error> {
-        let Some(body) = self.platform()?.new_webhook(webhook) else { return Ok(()) };
-        self.remove_webhooks(&repo.full_name, replaces_prefix).await?;
-        let purpose = format!("create a webhook for {}", repo.full_name);
-        let path = format!("{}/hooks", self.repo_path(&repo.full_name)?);
-        self.send(Call::post(&purpose, &path, &body)).await.map(drop)
-    }
-
-    /// Returns whether the repository has a webhook with this URL.
-    pub async fn has_webhook(&self, full_name: &str, url: &str) -> Result<bool, Error> {
-        let purpose = format!("list the webhooks of {full_name}");
-        let list = format!("{}/hooks", self.repo_path(full_name)?);
-        Ok(self.pages(&purpose, &list).all::<Hook>().await?.iter().any(|hook| hook.url() == Some(url)))
-    }
-
-    /// Removes the webhooks whose URL starts with `url_prefix`, with either scheme. An empty prefix matches none.
-    pub async fn remove_webhooks(&self, full_name: &str, url_prefix: &str) -> Result<(), Error> {
-        if self.forge.connects_as_app() || url_prefix.is_empty() {
+        if self.forge.connects_as_app() {
             return Ok(());
         }
         let purpose = format!("manage the webhooks of {full_name}");
         let list = format!("{}/hooks", self.repo_path(full_name)?);
-        for hook in self.pages(&purpose, &list).all::<Hook>().await? {
-            if hook.url().is_some_and(|url| without_scheme(url).starts_with(without_scheme(url_prefix))) {
-                let path = format!("{list}/{}", hook.id);
-                if_found(self.send(Call::delete(&purpose, &path)).await)?;
+        let mut surplus = self.pages(&purpose, &list).all::<Hook>().await?;
+        surplus.retain(|hook| hook.url().is_some_and(&is_own));
+
+        for webhook in wanted {
+            let found = surplus.iter().position(|hook| hook.url() == Some(webhook.url));
+            if let Some(index) = found.filter(|_| existing == ExistingWebhooks::Keep) {
+                surplus.remove(index);
+            } else if let Some(body) = self.platform()?.new_webhook(webhook) {
+                self.send(Call::post(&format!("create a webhook for {full_name}"), &list, &body)).await?;
             }
         }
+
+        for hook in surplus {
+            if_found(self.send(Call::delete(&purpose, &format!("{list}/{}", hook.id))).await)?;
+        }
         Ok(())
+    }
+
+    pub async fn webhook_urls(&self, full_name: &str) -> Result<Vec<String>, Error> {
+        let purpose = format!("list the webhooks of {full_name}");
+        let list = format!("{}/hooks", self.repo_path(full_name)?);
+        let hooks = self.pages(&purpose, &list).all::<Hook>().await?;
+        Ok(hooks.iter().filter_map(Hook::url).map(str::to_owned).collect())
     }
 }

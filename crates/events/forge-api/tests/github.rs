@@ -51,7 +51,8 @@ async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
     let client = client()?;
     receiver.set("POST /hook", 202, &[], &json!({}));
     let hook_url = format!("{}/hook", receiver.url());
-    let manifest = github::manifest("ci", "http://ci", &hook_url, "http://ci/created", "http://ci/back");
+    let manifest =
+        github::manifest("ci", "http://ci", &hook_url, "http://ci/created", &["http://ci/back".to_owned()]);
     let form = form_urlencoded::Serializer::new(String::new())
         .append_pair("manifest", &manifest.to_string())
         .finish();
@@ -196,7 +197,7 @@ fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
         let check_run = json!({ "name": "troupe / CI", "external_id": "run-1" });
         json!({ "action": action, "check_run": check_run, "repository": repository, "sender": sender })
     };
-    let app = github::manifest("ci", "", "", "", "");
+    let app = github::manifest("ci", "", "", "", &[]);
     let suite = |client_id: &str| {
         let suite = json!({ "head_sha": COMMIT, "app": { "client_id": client_id, "description": app["description"] } });
         json!({ "action": "rerequested", "check_suite": suite, "repository": repository, "sender": sender })

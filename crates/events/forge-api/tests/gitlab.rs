@@ -4,6 +4,7 @@ use domain::Right;
 use fixtures::Result;
 use fixtures::mock_forge::{MockForge, Role};
 use forge::Forge;
+use forge_api::ExistingWebhooks::{Keep, Replace};
 use forge_api::{Error, ForgeApi};
 
 use super::{COMMIT, client, rights};
@@ -57,13 +58,17 @@ async fn webhook_replaces_only_those_of_this_cluster() -> Result {
         || mock.hooks().iter().map(|hook| format!("{} {}", hook.url, hook.secret)).collect::<Vec<_>>();
 
     let webhook = |url, secret| forge_api::NewWebhook { url, secret, checks_certificate: true };
-    api.put_webhook(&repo, &webhook("http://chat/hook", "a"), "").await?;
-    api.put_webhook(&repo, &webhook("http://ci/hooks/1", "b"), "http://ci/hooks/").await?;
-    api.put_webhook(&repo, &webhook("http://ci/hooks/2", "c"), "http://ci/hooks/").await?;
-    assert_eq!(hooks(), ["http://chat/hook a", "http://ci/hooks/2 c"]);
+    let is_own = |url: &str| url.starts_with("http://ci/");
+    let put =
+        async |wanted: &[_], existing| api.put_webhooks(&repo.full_name, wanted, is_own, existing).await;
+    put(&[webhook("http://chat/hook", "a"), webhook("http://ci/1", "b"), webhook("http://ci/2", "b")], Keep)
+        .await?;
+    put(&[webhook("http://ci/2", "c"), webhook("http://ci/3", "c")], Keep).await?;
+    assert_eq!(hooks(), ["http://chat/hook a", "http://ci/2 b", "http://ci/3 c"]);
+    put(&[webhook("http://ci/2", "d")], Replace).await?;
+    assert_eq!(hooks(), ["http://chat/hook a", "http://ci/2 d"]);
     assert!(mock.hooks()[1].events.contains(&"merge_requests_events".to_owned()));
-    api.remove_webhooks("acme/app", "").await?;
-    api.remove_webhooks("acme/app", "http://ci/").await?;
+    put(&[], Keep).await?;
     assert_eq!(hooks(), ["http://chat/hook a"]);
     Ok(())
 }
@@ -80,9 +85,12 @@ async fn only_an_administrator_creates_the_application() -> Result {
         api_url: &mock.api_url(),
         token: &mock.personal_token("ann"),
     };
-    assert!(matches!(api.create_oauth_application("ci", "http://ci/back").await, Err(Error::Forbidden(_))));
+    assert!(matches!(
+        api.create_oauth_application(&["http://ci/back".to_owned()]).await,
+        Err(Error::Forbidden(_))
+    ));
     let api = ForgeApi { token: &mock.personal_token("root"), ..api };
-    let created = api.create_oauth_application("ci", "http://ci/back").await?;
+    let created = api.create_oauth_application(&["http://ci/back".to_owned()]).await?;
     let stored = mock.application().ok_or("no application")?;
     assert_eq!(
         (created, &*stored.callback_url),

@@ -24,10 +24,19 @@ pub(super) struct Servers(Mutex<HashMap<String, Arc<Server>>>);
 impl Servers {
     pub(super) fn get(&self, name: String) -> Arc<Server> {
         let mut all = self.0.lock();
-        all.retain(|_, server| Arc::strong_count(server) > 1 || server.record.lock().tried_at.elapsed() < MEMORY);
+        all.retain(|_, server| {
+            Arc::strong_count(server) > 1 || server.record.lock().tried_at.elapsed() < MEMORY
+        });
 
-        let record = Record { tried_at: Instant::now(), is_silent: false, patience: FIRST_PATIENCE, probe: Weak::new() };
-        Arc::clone(all.entry(name.clone()).or_insert_with(|| Arc::new(Server { name, record: Mutex::new(record) })))
+        let record = Record {
+            tried_at: Instant::now(),
+            is_silent: false,
+            patience: FIRST_PATIENCE,
+            probe: Weak::new(),
+        };
+        Arc::clone(
+            all.entry(name.clone()).or_insert_with(|| Arc::new(Server { name, record: Mutex::new(record) })),
+        )
     }
 }
 
@@ -126,7 +135,9 @@ mod tests {
     /// Runs a command of `seconds` on a server that begins its answers after `latency` seconds.
     async fn succeeds(server: &Server, latency: u64, seconds: u64) -> bool {
         let command = sleep(Duration::from_secs(seconds)).map(Ok);
-        let probe = |patience| tokio::time::timeout(patience, sleep(Duration::from_secs(latency))).map(|end| end.is_ok());
+        let probe = |patience| {
+            tokio::time::timeout(patience, sleep(Duration::from_secs(latency))).map(|end| end.is_ok())
+        };
         server.run(command, probe).await.is_ok()
     }
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use egress::Trust;
 use domain::{CloneCredential, Repo, RepoId, Sealed};
+use egress::Trust;
 use parking_lot::Mutex;
 use secrets::{Purpose, Vault};
 
@@ -64,7 +64,12 @@ impl Mirrors {
         Self { servers: Some(Arc::default()), ..self }
     }
 
-    pub(super) async fn open_remote(&self, url: &CloneUrl, trust: Trust, mirror: &Path) -> Result<Remote, Error> {
+    pub(super) async fn open_remote(
+        &self,
+        url: &CloneUrl,
+        trust: Trust,
+        mirror: &Path,
+    ) -> Result<Remote, Error> {
         let mut remote = Remote::open(url, trust, &self.root, mirror).await?;
         remote.server = self.servers.as_ref().map(|servers| servers.get(url.server()));
         Ok(remote)

@@ -113,13 +113,16 @@ impl Server {
 
     async fn check_app_settings(&self) -> Checked {
         let settings = self.app()?.settings().await?;
-        let own_url = format!("{}/v1/connections/{}/webhook", self.connector.base_url(), self.name);
-        let accepted = github::accepted_webhook_url(self.app()?.api_url(), &own_url);
+        let accepted = self.app_webhook_url(&self.connector.base_url());
+        let is_wanted = |target: &String| {
+            [self.app_webhook_url(target), format!("{target}{}", self.app_webhook_path())]
+                .contains(&settings.webhook_url)
+        };
         match github::missing_events(&settings.events) {
             _ if settings.webhook_url.is_empty() => warning(format!(
                 "its webhook is not active; set it to {accepted}, even if GitHub cannot reach that"
             )),
-            _ if settings.webhook_url != own_url && settings.webhook_url != accepted => {
+            _ if !self.connector.entrances().iter().any(is_wanted) => {
                 warning(format!("its webhook goes to {}, not to {accepted}", settings.webhook_url))
             }
             missing if !missing.is_empty() => {
@@ -232,8 +235,11 @@ impl Server {
             ));
         }
         let Some(id) = id else { return warning("not tried, because the repository is not enabled") };
-        let url = format!("{}{id}", self.hooks_url());
-        if !self.api(&self.secrets.token)?.has_webhook(&repo.full_name, &url).await? {
+        let found = self.api(&self.secrets.token)?.webhook_urls(&repo.full_name).await?;
+        let targets = self.webhook_targets();
+        if let Some(url) =
+            targets.iter().map(|target| self.webhook_url(target, id)).find(|url| !found.contains(url))
+        {
             return warning(format!("it has no webhook to {url}; enable it again"));
         }
         let remedy = "Troupe asks the forge for pushes and pull requests instead, but misses other events";
@@ -241,7 +247,24 @@ impl Server {
         {
             Some(None) => passed("the last one has arrived"),
             Some(Some(why)) => warning(format!("{why}; {remedy}")),
-            None => warning(format!("none has arrived at {} yet; {remedy}", self.connector.base_url())),
+            None => {
+                let advice =
+                    self.private_address_advice().map(|advice| format!(". If {advice}")).unwrap_or_default();
+                warning(format!("none has arrived at {} yet; {remedy}{advice}", targets.join(" or ")))
+            }
         }
+    }
+
+    /// Says how to make the forge call the cluster, if it refuses private addresses by default. Begins after "if".
+    #[must_use]
+    pub fn private_address_advice(&self) -> Option<String> {
+        let setting = match self.settings.kind {
+            domain::ConnectionKind::Gitea | domain::ConnectionKind::Forgejo => {
+                "ALLOWED_HOST_LIST in the section [webhook] of app.ini"
+            }
+            domain::ConnectionKind::GitLab => "the allowlist under Outbound requests in its network settings",
+            _ => return None,
+        };
+        Some(format!("the peers have private addresses, add them to {setting}"))
     }
 }

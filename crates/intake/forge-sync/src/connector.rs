@@ -77,10 +77,34 @@ impl Connector {
         self.0.settings.with_cluster_settings(&self.state()).encrypted_url()
     }
 
+    /// Like [`Self::encrypted_url`], for any of [`Self::entrances`].
+    #[must_use]
+    pub fn encrypt(&self, url: &str) -> String {
+        self.0.settings.encrypt(url)
+    }
+
+    pub(crate) fn own_url(&self) -> &str {
+        &self.0.settings.own_url
+    }
+
+    /// Returns the URL of the load balancer, or else those of all peers.
+    #[must_use]
+    pub fn entrances(&self) -> Vec<String> {
+        self.state().entrances(&self.base_url())
+    }
+
+    /// Returns the URL at which people who come to this node sign in with a connection.
+    #[must_use]
+    pub fn sign_in_url(&self, connection: &str) -> String {
+        let state = self.state();
+        let known = state.connections.get(&connection.into());
+        self.choose_sign_in_url(known.map_or(&[], |known| &known.settings.sign_in_urls))
+    }
+
     /// Returns the URL to which a provider sends the browser after a sign-in.
     #[must_use]
     pub fn callback_url(&self, connection: &str) -> String {
-        format!("{}/login/{connection}/callback", self.base_url())
+        crate::callback_url(&self.sign_in_url(connection), connection)
     }
 
     pub async fn client(&self) -> Result<ForgeClient, Error> {
@@ -110,7 +134,7 @@ impl Connector {
         secrets: ConnectionSecrets,
     ) -> Result<Server, Error> {
         let client = self.client().await?;
-        let callback_url = self.callback_url(name);
+        let callback_url = crate::callback_url(&self.choose_sign_in_url(&settings.sign_in_urls), name);
         Ok(Server { connector: self.clone(), name: name.into(), settings, secrets, client, callback_url })
     }
 

@@ -4,6 +4,7 @@
 //! into the replicated state.
 
 mod access;
+mod addresses;
 mod checkup;
 mod comparison;
 mod connector;
@@ -21,7 +22,9 @@ mod repos;
 mod reruns;
 mod server;
 mod watcher;
+mod webhooks;
 
+pub use addresses::{LinkedPeers, callback_url};
 pub use checkup::{CheckOutcome, CheckResult};
 pub use connector::Connector;
 pub use deliveries::Admission;

@@ -8,9 +8,7 @@ use cluster_state::ForgeFacts;
 use domain::{
     ContactKind, DeliveryId, Event, EventKind, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow,
 };
-use forge::Forge;
 use forge_api::ForgeRepo;
-use forge_api::NewWebhook;
 use forge_api::actions::OwnActions;
 use git::{AccessError, CloneUrl, CredentialCheckError};
 use secrets::Purpose;
@@ -127,7 +125,7 @@ impl Server {
 
     /// Creates the webhook of an enabled repository, and has its workflows read.
     pub async fn set_up(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
-        if let Err(error) = self.put_webhook(id, repo).await {
+        if let Err(error) = self.create_webhooks(id, &repo.full_name).await {
             let why = format!("cannot create the webhook: {error}");
             self.connector.report_own_failure(id, ContactKind::Webhook, why).await;
             return Err(error);
@@ -193,41 +191,6 @@ impl Server {
         let state = self.connector.state();
         let record = state.repos.get(&id).ok_or_else(|| Error::not_found("repository", id))?;
         self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)
-    }
-
-    /// Removes the webhook of `id` from a repository. The name may belong to another one by now.
-    pub async fn remove_webhook(&self, id: RepoId, name: &str) -> Result<(), Error> {
-        if !self.is_app() {
-            self.api(&self.secrets.token)?
-                .remove_webhooks(name, &format!("{}{id}", self.hooks_url()))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Does nothing for an App, which has one webhook for all repositories.
-    pub(crate) async fn put_webhook(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
-        if self.is_app() {
-            return Ok(());
-        }
-        let secret = self.webhook_secret(id)?;
-        // The URL has the id, so it survives a rename.
-        let hooks = self.hooks_url();
-        let url = format!("{hooks}{id}");
-        let webhook = NewWebhook { url: &url, secret: &secret, checks_certificate: !self.needs_own_https() };
-        self.api(&self.secrets.token)?.put_webhook(repo, &webhook, &hooks).await?;
-        if self.has_failed_to_create_webhook(id) {
-            self.connector.report_contact(id, ContactKind::Webhook, None).await;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn has_failed_to_create_webhook(&self, id: RepoId) -> bool {
-        self.connector
-            .state()
-            .contacts
-            .get(&(id, ContactKind::Webhook))
-            .is_some_and(|one| one.is_of_connection)
     }
 
     /// Tries the token in each listed organisation. Returns what it cannot do there. An App is installed only later,
@@ -303,18 +266,6 @@ impl Server {
             self.api(&self.secrets.token)?.check_status_token(&repo.full_name).await?;
         }
         Ok(())
-    }
-
-    pub(crate) fn hooks_url(&self) -> String {
-        let base =
-            if self.needs_own_https() { self.connector.encrypted_url() } else { self.connector.base_url() };
-        format!("{base}/v1/hooks/")
-    }
-
-    /// A webhook that carries its secret needs HTTPS, even with the cluster's own certificate.
-    fn needs_own_https(&self) -> bool {
-        self.forge().is_some_and(Forge::sends_webhook_secret)
-            && self.connector.encrypted_url() != self.connector.base_url()
     }
 
     /// Has the triggers of the default branch read, unless the repository is empty.

@@ -1,7 +1,7 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
 //! finds missed changes and renews people who are away.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use clock::now;
 use cluster_state::ClusterState;
 use common::Backoff;
 use common::tasks::{Task, TaskBoard};
-use domain::{ContactKind, Fence, RepoId, Timestamp};
+use domain::{ContactKind, Fence, NodeId, RepoId, Timestamp};
 use forge::Forge;
 use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::ForgeRepo;
 use state_machine::{ReportConnection, SetPublic, UpdateLinkedRepo};
 use tokio::time::Instant;
 
+use crate::addresses::{AddressKeeper, LinkedPeers};
 use crate::missed_changes::{Findings, MissedChanges};
 use crate::missed_deliveries::MissedDeliveries;
 use crate::organizations::OrganizationSync;
@@ -103,6 +104,11 @@ struct Watcher {
     missing_owners: Vec<String>,
     /// Why the rules of each of these repositories' environments could not be copied.
     rule_problems: BTreeMap<RepoId, String>,
+    addresses: AddressKeeper,
+    linked_peers: LinkedPeers,
+    absent_peers: BTreeSet<NodeId>,
+    /// Until then, webhooks may go to a peer that is or was absent.
+    doubt_until: Instant,
 }
 
 impl Connector {
@@ -113,6 +119,7 @@ impl Connector {
         version: Fence,
         interval: Duration,
         tasks: TaskBoard,
+        linked_peers: LinkedPeers,
     ) -> Infallible {
         let pace = Pace(interval);
         let next_round = Instant::now();
@@ -136,6 +143,10 @@ impl Connector {
             quiet_checks_left: 0,
             missing_owners: Vec::new(),
             rule_problems: BTreeMap::new(),
+            addresses: AddressKeeper::new(version),
+            linked_peers,
+            absent_peers: BTreeSet::new(),
+            doubt_until: next_round,
         };
         watcher.spread_first_checks();
         loop {
@@ -167,11 +178,41 @@ impl Watcher {
         };
         self.fetch_problem =
             fetch.await.err().map(|error| format!("webhooks that do not arrive cannot be fetched: {error}"));
-        let is_urgent = self.missed_deliveries.is_cut_off && self.fetch_problem.is_none();
+        let is_urgent =
+            (self.missed_deliveries.is_cut_off || self.is_in_doubt()) && self.fetch_problem.is_none();
         self.next_fetch = Instant::now() + if is_urgent { self.pace.poll() } else { self.pace.grace() };
     }
 
+    fn is_in_doubt(&self) -> bool {
+        Instant::now() < self.doubt_until
+    }
+
+    /// Looks at the forge at once when a peer leaves or returns, unless the webhooks reach another peer anyway.
+    fn notice_absences(&mut self) {
+        let state = self.connector.state();
+        let absent = self.connector.absent_peers(&(self.linked_peers)());
+        let has_changed = absent != self.absent_peers;
+        let is_present = |url: &String| {
+            state.peer_at(url).is_some_and(|id| !absent.contains(&id) && !self.absent_peers.contains(&id))
+        };
+        let is_app = self.is_app(&state);
+        let webhooks = state.connections.get(&self.name).map(|connection| &connection.webhooks.current);
+        let is_covered = !is_app && webhooks.is_some_and(|urls| urls.iter().any(is_present));
+
+        if !is_covered && (has_changed || !absent.is_empty()) {
+            self.doubt_until = Instant::now() + self.pace.round();
+        }
+        if !is_covered && has_changed {
+            self.next_fetch = Instant::now();
+            self.checked.retain(|_, _| is_app);
+        }
+        self.absent_peers = absent;
+    }
+
     async fn tick(&mut self) {
+        self.notice_absences();
+        self.addresses.step(&self.connector, &self.name, &self.absent_peers).await;
+
         // A leader may have enabled a repository, and ended before its first list. That list builds nothing, so it
         // must not wait until all other repositories are enabled.
         self.check_due_repos(|state, id| !state.has_seen_all_refs(id)).await;
@@ -200,7 +241,12 @@ impl Watcher {
             .filter(|(_, id)| is_wanted(&state, *id) && self.is_due(&state, *id));
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
             let is_cut_off = self.is_cut_off(&state, id);
-            let patience = if is_cut_off { self.pace.tick() } else { self.pace.grace() };
+            let is_in_doubt = self.is_in_doubt() && !self.is_app(&state);
+            let patience = match (is_cut_off, is_in_doubt) {
+                (true, _) => self.pace.tick(),
+                (false, true) => self.pace.poll(),
+                (false, false) => self.pace.grace(),
+            };
             let began = now();
             let checked = self.check_repo(forge_id, id, patience).await;
             // A failure during a check may have a cause that the check has missed. The check's own failure has not.
@@ -215,7 +261,7 @@ impl Watcher {
                 Ok(Findings { has_recent_change: true, .. }) => patience,
                 Ok(Findings { listed_refs, .. }) => {
                     let quick = self.pace.quick().max(QUICK_TIME_PER_REPO * count);
-                    let pause = if self.is_cut_off(&self.connector.state(), id) {
+                    let pause = if is_in_doubt || self.is_cut_off(&self.connector.state(), id) {
                         quick.min(interval)
                     } else {
                         interval
@@ -323,6 +369,8 @@ impl Watcher {
             problems.push(format!("nobody can sign in, and roles are not renewed: {error}"));
         }
         let is_down = !problems.is_empty();
+        problems.extend(self.addresses.problems());
+        self.addresses.retry(is_down);
         self.checked.retain(|id, _| state.repos.contains(id));
         self.retry_delays.retain(|id, _| state.repos.contains(id));
         self.missed_changes.retain(|id, _| state.repos.contains(id));
@@ -405,7 +453,7 @@ impl Watcher {
             }
         }
         if self.lacks_webhook.contains(&id) || server.has_failed_to_create_webhook(id) {
-            server.put_webhook(id, &repo).await?;
+            server.create_webhooks(id, &repo.full_name).await?;
             self.lacks_webhook.remove(&id);
             self.repaired.insert(id, Instant::now());
         }

@@ -15,6 +15,9 @@ pub use problem::{Code, Problem};
 /// Marks each answer over a plain connection on which the node takes no credentials.
 pub const NEEDS_HTTPS_HEADER: &str = "x-troupe-needs-https";
 
+/// A request with this header gets it back with the cluster's URLs, separated by spaces. The first is the one for links.
+pub const URLS_HEADER: &str = "troupe-urls";
+
 /// With this header and value, a request is refused if it would lift a protection.
 pub const KEEP_HEADER: &str = "troupe-keep";
 pub const KEEP_PROTECTIONS: &str = "protections";

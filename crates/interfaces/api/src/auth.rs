@@ -98,6 +98,15 @@ impl Api {
         CaMark::of(self.identity.ca_fingerprint())
     }
 
+    /// Returns the value of [`crate::URLS_HEADER`].
+    #[must_use]
+    pub fn client_urls(&self) -> String {
+        let base_url = self.connector.base_url();
+        let mut urls = self.connector.entrances();
+        urls.sort_by_key(|url| *url != base_url);
+        Vec::from_iter(urls.iter().map(|url| self.connector.encrypt(url))).join(" ")
+    }
+
     /// Returns the URL for `troupe login`. It has the mark if the cluster's own certificate may be shown there.
     #[must_use]
     pub fn login_url(&self) -> String {

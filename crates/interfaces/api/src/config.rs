@@ -120,9 +120,15 @@ impl Http {
     #[must_use]
     pub fn base_url(&self, addr: &str) -> String {
         match self.public_url.trim_end_matches('/') {
-            "" => format!("{}://{addr}", if self.is_tls() { "https" } else { "http" }),
+            "" => self.own_url(addr),
             public => public.to_owned(),
         }
+    }
+
+    /// Returns the URL of this very node at `addr` (host:port).
+    #[must_use]
+    pub fn own_url(&self, addr: &str) -> String {
+        format!("{}://{addr}", if self.is_tls() { "https" } else { "http" })
     }
 
     /// Splits `public_url` into its origin and its path, without a final `/`. Either may be empty.

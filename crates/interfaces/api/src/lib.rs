@@ -32,6 +32,7 @@ pub mod settings;
 pub mod surviving;
 pub mod test_results;
 
+pub use api_model::URLS_HEADER;
 pub use api_model::{KEEP_HEADER, KEEP_PROTECTIONS, NEEDS_HTTPS_HEADER, Operation, Raw, declaration, dto};
 pub use catch_up::STALE_HEADER;
 pub use clock::now;

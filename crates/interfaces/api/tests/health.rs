@@ -388,6 +388,7 @@ fn refused_status_of_an_app_is_not_blamed_on_a_stored_token() {
             scopes: Vec::new(),
             app_url: String::new(),
             has_forge_names: false.into(),
+            sign_in_urls: Vec::new().into(),
         };
         let name = Arc::<str>::from("hub");
         let settings = Arc::new(settings);

@@ -11,7 +11,7 @@ use schemars::schema_for;
 fn every_field_of_a_request_is_described() {
     let requests = [
         (&REPO, schema_for!(dto::PutRepo), "renamed replace statuses"),
-        (&CONNECTION, schema_for!(dto::PutConnection), "manifest_code"),
+        (&CONNECTION, schema_for!(dto::PutConnection), "manifest_code sign_in_urls"),
         (&ENVIRONMENT, schema_for!(dto::PutEnvironment), ""),
         (&NOTIFICATION, schema_for!(dto::PutRule), ""),
         (&POOL, schema_for!(dto::PoolSettingsView), ""),

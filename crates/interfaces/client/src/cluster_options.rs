@@ -24,6 +24,7 @@ impl ClusterOptions<'_> {
         let named = self.base_urls()?;
         if !named.is_empty() {
             login.addrs = named;
+            login.peers.clear();
         }
         login.ca_mark = self.ca_mark()?.or(login.ca_mark);
         login.client(self.ca)

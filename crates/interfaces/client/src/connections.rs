@@ -91,6 +91,9 @@ pub struct AddArgs {
     /// Further scope to request from the identity provider; can be repeated, and replaces the list.
     #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Vec<String>,
+    /// URL of a peer whose callback you have allowed in the application; can be repeated, and replaces the list.
+    #[arg(long = "sign-in-url", value_name = "URL")]
+    sign_in_urls: Vec<String>,
 }
 
 impl AddArgs {
@@ -112,6 +115,7 @@ impl AddArgs {
             groups_claim: self.groups_claim,
             forge_names: self.forge_names,
             scopes: list(self.scopes),
+            sign_in_urls: list(self.sign_in_urls),
         })
     }
 }

@@ -53,6 +53,7 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
         return Ok(0);
     }
     let mut ca_mark = options.ca_mark()?;
+    let mut peers = Vec::new();
     let mut earlier = None;
     let mut earlier_mark = None;
     if let Some(before) = options.saved_login()? {
@@ -62,16 +63,19 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
         earlier_mark = CaMark::in_token(&before.token);
         if addrs.is_empty() {
             addrs = before.addrs;
+            peers = before.peers;
         }
     }
     let mark = ca_mark.or(earlier_mark);
     let token = if args.with_token { read_token()? } else { new_secret(mark.unwrap_or_default()) };
-    let login = SavedLogin { addrs, token, ca_cert, ca_mark };
+    let login = SavedLogin { addrs, peers, token, ca_cert, ca_mark };
     let client = login.client(None)?;
     let answer =
         if args.with_token { client.call(&GetMe {}).await? } else { confirm_in_browser(&client).await? };
     let me = answer.parse()?;
-    SavedLogins::remember(SavedLogin { addrs: client.addrs().to_vec(), ..login })?;
+    let named = client.addrs()[..login.addrs.len().max(1)].to_vec();
+    SavedLogins::remember(SavedLogin { addrs: named, ..login })?;
+    SavedLogins::record_peers(client.token(), &client.cluster_urls())?;
     let until = me.token.expires_at.map(|end| format!(" until {}", common::text::rfc3339(end)));
     let done = format!("signed in to {} as {}{}", client.addr(), me.name, until.unwrap_or_default());
     output::print_result(&answer, &done, json)?;

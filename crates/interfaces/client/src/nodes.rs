@@ -107,7 +107,7 @@ fn row(node: NodeView) -> Vec<String> {
     vec![
         node.name.clone(),
         node.id.clone(),
-        state(&node).to_owned(),
+        node.state().to_owned(),
         format!("{}/{}", node.busy, node.slots),
         (f64::from(node.cpu_millis) / 1000.0).to_string(),
         format!("{}Mi", node.memory_mib),
@@ -118,18 +118,6 @@ fn row(node: NodeView) -> Vec<String> {
         table::or_dash(Some(&node.taints.join(","))),
         if node.worker { "worker" } else { "peer" }.to_owned(),
     ]
-}
-
-#[must_use]
-pub fn state(node: &NodeView) -> &'static str {
-    match (node.lost, node.drain || node.leaving, node.busy) {
-        (true, ..) => "lost",
-        _ if node.unreachable => "unreachable",
-        _ if !node.obstacles.is_empty() => "unfit",
-        (false, true, 0) => "drained",
-        (false, true, _) => "draining",
-        (false, false, _) => "ready",
-    }
 }
 
 pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {

@@ -11,8 +11,11 @@ use super::{Client, Failure, system};
 // No `Debug`, so that the token is never shown.
 #[derive(Serialize, Deserialize)]
 pub struct SavedLogin {
-    /// Base URLs of the cluster's nodes. The token is sent to no others.
+    /// The base URLs that the person has named.
     pub addrs: Vec<String>,
+    /// Those that the cluster has named. The token is sent to no others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<String>,
     pub token: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_cert: Option<PathBuf>,
@@ -24,7 +27,13 @@ pub struct SavedLogin {
 impl SavedLogin {
     /// Creates a client for the cluster. `ca` replaces the remembered certificate authorities.
     pub fn client(&self, ca: Option<&Path>) -> Result<Client, Failure> {
-        Client::with_mark(&self.addrs, &self.token, ca.or(self.ca_cert.as_deref()), self.ca_mark)
+        let others = self.peers.iter().filter(|peer| !self.addrs.contains(peer));
+        let addrs = Vec::from_iter(self.addrs.iter().chain(others).cloned());
+
+        let mut client =
+            Client::with_mark(&addrs, &self.token, ca.or(self.ca_cert.as_deref()), self.ca_mark)?;
+        client.is_saved = true;
+        Ok(client)
     }
 }
 
@@ -55,13 +64,27 @@ impl SavedLogins {
 
     /// Returns the login that has all of these base URLs, or the last login if there are none.
     pub fn find(self, addrs: &[String]) -> Option<SavedLogin> {
-        self.clusters.into_iter().rfind(|login| addrs.iter().all(|addr| login.addrs.contains(addr)))
+        self.clusters
+            .into_iter()
+            .rfind(|login| addrs.iter().all(|addr| login.addrs.contains(addr) || login.peers.contains(addr)))
     }
 
     /// Stores a login as the default. It replaces those that share an address with it.
     pub fn remember(login: SavedLogin) -> Result<(), Failure> {
         let mut logins = Self::read()?.without(&login.addrs);
         logins.clusters.push(login);
+        logins.write()
+    }
+
+    /// Stores the peers to which the login with this token can fail over. A single URL offers no choice.
+    pub fn record_peers(token: &str, urls: &[String]) -> Result<(), Failure> {
+        let mut peers = if urls.len() > 1 { urls.to_vec() } else { Vec::new() };
+        peers.sort();
+
+        let mut logins = Self::read()?;
+        let outdated = logins.clusters.iter_mut().find(|login| login.token == token && login.peers != peers);
+        let Some(login) = outdated else { return Ok(()) };
+        login.peers = peers;
         logins.write()
     }
 

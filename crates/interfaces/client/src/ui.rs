@@ -14,17 +14,20 @@ pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Res
         None => String::new(),
     };
     let link = client.get(&CreateSignInLink {}).await?;
+    let here = format!("{}{}{next}", client.addr(), link.path);
+    // The browser may be on another machine, which reaches no loopback, and must not use plain HTTP.
     let is_local = is_loopback(client.addr());
-    let encrypted = link.url.starts_with("https://").then(|| format!("{}{next}", link.url));
-    // A node takes plain HTTP from its own machine at any address, but the browser may be elsewhere.
-    let is_exposed = !is_local && client.addr().starts_with("http://");
-    let url = encrypted.clone().filter(|_| is_exposed);
-    let url = url.unwrap_or_else(|| format!("{}{}{next}", client.addr(), link.path));
+    let is_only_for_here = is_local || client.addr().starts_with("http://");
+    let url = if is_only_for_here && link.url.starts_with("https://") {
+        format!("{}{next}", link.url)
+    } else {
+        here.clone()
+    };
 
     output::print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
     if !json {
-        if let Some(url) = encrypted.filter(|_| is_local) {
-            output::notice(&format!("from another machine, open {url}"));
+        if is_local && url != here {
+            output::notice(&format!("on this machine, you can also open {here}"));
         }
         let expires = times::relative(Some(link.expires_at));
         output::notice(&format!("the link signs in once, with your token's right, and expires {expires}"));

@@ -50,7 +50,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         (actor_table(visit, &actors.items))
     };
-    Ok(Page::new(Section::Cluster, "Cluster", body).live())
+    Ok(Page { has_findings: true, ..Page::new(Section::Cluster, "Cluster", body).live() })
 }
 
 async fn pools_and_load(visit: &Visit) -> Markup {

@@ -63,8 +63,8 @@ impl Cookie {
 
 /// Returns whether the request came to the host of the URL to which forges send browsers back. Only there do they
 /// bring their cookies along. Can be wrongly false behind a proxy that rewrites `Host`.
-pub(super) fn is_on_base_host(api: &Api, request: &Request) -> bool {
-    let Ok(base) = url::Url::parse(&api.connector.base_url()) else { return true };
+pub(super) fn is_on_host_of(url: &str, request: &Request) -> bool {
+    let Ok(base) = url::Url::parse(url) else { return true };
     let here =
         url::Url::parse(&format!("{}://{}", base.scheme(), request.header("host").unwrap_or_default()));
     here.is_ok_and(|here| here.origin() == base.origin())

@@ -21,9 +21,7 @@ pub(super) fn banner(Report { facts, assessment, .. }: &Report, sees_cluster: bo
     Banner {
         status: worst.map_or(Status::Succeeded, |finding| status(finding.severity)),
         summary: assessment.summary(facts.has_leader),
-        problem: worst
-            .filter(|_| sees_cluster)
-            .map(|finding| (finding.problem.clone(), finding.advice.clone())),
+        problem: worst.filter(|_| sees_cluster).map(|finding| finding.problem.clone()),
     }
 }
 
@@ -37,15 +35,16 @@ pub(super) fn findings(report: &Report) -> Markup {
         }
     };
     let Banner { status, summary, .. } = banner(report, true);
-    let verdict = if report.assessment.is_well() && report.facts.has_leader {
-        answer(
-            status,
-            "The cluster is well",
-            html! { p { (describe_margin(report.assessment.tolerated_failures)) } },
-        )
-    } else {
-        answer(status, &summary, html! {})
-    };
+    let verdict =
+        if report.assessment.is_well() && report.assessment.keeps_access() && report.facts.has_leader {
+            answer(
+                status,
+                "The cluster is well",
+                html! { p { (describe_margin(report.assessment.tolerated_failures)) } },
+            )
+        } else {
+            answer(status, &summary, html! {})
+        };
     html! {
         div #findings {
             (verdict)

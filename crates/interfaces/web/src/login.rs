@@ -5,7 +5,7 @@ use api::request::Request;
 use api::{Answer, Api};
 use warp::reply::Response;
 
-use crate::cookies::{Cookie, is_on_base_host};
+use crate::cookies::{Cookie, is_on_host_of};
 use crate::visit::{encode, form_value, url};
 use crate::{reply, sign_in};
 
@@ -17,8 +17,9 @@ const MAX_NEXT_BYTES: usize = 3000;
 pub(super) async fn begin(api: &Api, request: &Request, connection: &str) -> Answer {
     let next = sign_in::next_path(request);
     // `moved` ends the redirects behind a proxy that rewrites `Host`.
-    if !is_on_base_host(api, request) && form_value(&request.query, "moved").is_empty() {
-        let there = format!("{}/login/{}", api.connector.base_url(), encode(connection));
+    let sign_in_url = api.connector.sign_in_url(connection);
+    if !is_on_host_of(&sign_in_url, request) && form_value(&request.query, "moved").is_empty() {
+        let there = format!("{sign_in_url}/login/{}", encode(connection));
         return Ok(reply::redirect(&url(&there, [("next", next), ("moved", "true")])));
     }
     Ok(match provider::begin(api, connection).await {

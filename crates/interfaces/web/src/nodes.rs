@@ -27,14 +27,18 @@ fn by_name(queries: &Queries) -> Vec<(NodeId, &Node)> {
 }
 
 fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
+    let view = visit.queries().node_view(id, node, condition);
+    let state = view.state();
+    let status = match state {
+        "lost" => Status::Lost,
+        "unreachable" | "unfit" => Status::Failed,
+        "ready" => Status::Succeeded,
+        _ => Status::Held,
+    };
+
     html! {
-        @if node.lost { (Status::Lost.pill()) }
-        @else if condition.is_some_and(|it| it.is_unreachable) { (Status::Failed.pill_with("Unreachable")) }
-        @else if condition.is_some_and(|it| !it.obstacles.is_empty()) { (Status::Failed.pill_with("Unfit")) }
-        @else if node.leave.is_some() { (Status::Held.pill_with("Stopping")) }
-        @else if node.drain { (Status::Held.pill_with("Draining")) }
-        @else { (Status::Succeeded.pill_with("Ready")) }
-        @if leader(visit) == Some(id) { " " (Status::Running.pill_with("Leader")) }
+        (status.pill_with(&(state[..1].to_uppercase() + &state[1..])))
+        @if leader(visit) == Some(id) && !view.unreachable { " " (Status::Running.pill_with("Leader")) }
         @if visit.queries().is_worker(id) { " " (tags(["worker"].into_iter())) }
     }
 }

@@ -68,6 +68,8 @@ pub type DeliveredAddresses = BTreeSet<String>;
 pub struct Settings {
     /// The URL at which people reach the cluster, without a `/` at the end.
     pub base_url: String,
+    /// The URL of this very node.
+    pub own_url: String,
     /// The port of `http.listen`, which takes both HTTP and HTTPS. None if the operator has named a proxy.
     pub http_port: Option<u16>,
     pub vault: Vault,
@@ -80,6 +82,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             base_url: "http://127.0.0.1:7070".to_owned(),
+            own_url: String::new(),
             http_port: None,
             vault: Vault::default(),
             mailer: None,
@@ -102,12 +105,18 @@ impl Settings {
     /// node. `base_url` itself stays plain there, because forges and clouds do not trust the cluster's CA.
     #[must_use]
     pub fn encrypted_url(&self) -> String {
-        self.with_https().unwrap_or_else(|| self.base_url.clone())
+        self.encrypt(&self.base_url)
     }
 
-    fn with_https(&self) -> Option<String> {
+    /// Does the same for another URL of the cluster.
+    #[must_use]
+    pub fn encrypt(&self, url: &str) -> String {
+        self.with_https(url).unwrap_or_else(|| url.to_owned())
+    }
+
+    fn with_https(&self, url: &str) -> Option<String> {
         let own_port = self.http_port?;
-        let url = Url::parse(&self.base_url).ok().filter(|url| url.scheme() == "http")?;
+        let url = Url::parse(url).ok().filter(|url| url.scheme() == "http")?;
         let host = url.host_str().filter(|host| !domain::is_loopback_host(host))?;
         // Another program on port 80 is a proxy on the node's own machine.
         let port = url.port().or((own_port == 80).then_some(80))?;

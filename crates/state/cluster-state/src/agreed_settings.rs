@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::NodeId;
-use domain::settings::{Difference, Setting, SettingType, Value, Values};
+use domain::settings::{Difference, PEER_URL, Setting, SettingType, Value, Values};
 
 use crate::{ClusterState, JobView};
 
@@ -60,7 +60,8 @@ impl ClusterState {
             return Values::new();
         };
         let is_due = |(name, value): &(&Arc<str>, &Value)| {
-            self.settings.get(name) != Some(value)
+            &***name != PEER_URL.name
+                && self.settings.get(name) != Some(value)
                 && others.iter().all(|other| other.get(*name) == Some(value))
         };
         first.iter().filter(is_due).map(|(name, value)| (Arc::clone(name), value.clone())).collect()
@@ -75,7 +76,8 @@ impl ClusterState {
                 all.entry(name).or_default().entry(value).or_default().push(*node);
             }
         }
-        let differing = all.into_iter().filter(|(_, values)| values.len() > 1);
+        let differing =
+            all.into_iter().filter(|(name, values)| values.len() > 1 && &***name != PEER_URL.name);
         differing.map(|(name, values)| Difference { name, agreed: self.settings.get(name), values }).collect()
     }
 }

@@ -18,6 +18,7 @@ mod copies;
 mod disk_pressure;
 mod docker_access;
 mod effects;
+mod entrances;
 mod environments;
 mod flaky_tests;
 mod holds;

@@ -207,6 +207,8 @@ capabilities! {
         ForgeEnvironments,
         /// A tag that was deleted is built when a webhook creates it again, also at the same commit.
         RecreatedTags,
+        /// Peers announce their URLs, and a connection's webhooks and application follow them.
+        PeerUrls,
     }
 }
 

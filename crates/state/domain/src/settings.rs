@@ -88,6 +88,8 @@ pub const BACKUP_BUCKET: Setting<String> = Setting::new("backup.bucket");
 pub const CACHES_REPOSITORY_MIB: Setting<u64> = Setting::new("caches.repository_mib");
 pub const DEAD_AFTER_MS: Setting<u64> = Setting::new("cluster.dead_after_ms");
 pub const MAX_VOTERS: Setting<u64> = Setting::new("cluster.max_voters");
+/// Where a peer itself takes requests. It is announced with the settings, but never adopted.
+pub const PEER_URL: Setting<String> = Setting::new("node.url");
 pub const PUBLIC_URL: Setting<String> = Setting::new("http.public_url");
 pub const ISSUER: Setting<String> = Setting::new("identity.issuer");
 pub const ARTIFACT_DAYS: Setting<u64> = Setting::new("queue.artifact_days");

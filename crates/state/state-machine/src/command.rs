@@ -23,17 +23,18 @@ use crate::{
     PauseRun, Place, PrioritizeRun, PutArtifact, PutCache, PutConnection, PutEnvironment,
     PutEnvironmentSecret, PutEnvironmentVariable, PutJobSchedule, PutLimitedSecret, PutPolicy, PutPool,
     PutPrefixSecret, PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy,
-    RaiseRelease, RebuildJob, RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn,
-    RefreshImages, ReleaseJob, RelieveDisk, RemoveCaches, RemoveConnection, RemoveEnvironment,
-    RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveJobSchedule, RemoveMember, RemovePerson,
-    RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule, RemoveSecret,
-    RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials, ReplaceSegments,
-    ReportBackups, ReportConnection, ReportContact, ReportImage, ReportNotification, ReportPool,
-    ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve,
-    RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey,
-    RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic, SetRepoOptions, SetShadow,
-    SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreSecret, StoreVariable, SubmitRun,
-    SwitchPreset, SwitchRepo, SwitchWorkflow, Tick, TickJobSchedule, Unplace, UpdateLinkedRepo, UseCache,
+    RaiseRelease, RebuildJob, RecordAction, RecordAddresses, RecordBackup, RecordJobSecrets,
+    RecordRefusedSignIn, RefreshImages, ReleaseJob, RelieveDisk, RemoveCaches, RemoveConnection,
+    RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveJobSchedule, RemoveMember,
+    RemovePerson, RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule,
+    RemoveSecret, RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials,
+    ReplaceSegments, ReportBackups, ReportConnection, ReportContact, ReportImage, ReportNotification,
+    ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared,
+    Reserve, RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
+    RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic,
+    SetRepoOptions, SetShadow, SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreSecret,
+    StoreVariable, SubmitRun, SwitchPreset, SwitchRepo, SwitchWorkflow, Tick, TickJobSchedule, Unplace,
+    UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -215,6 +216,7 @@ commands! {
             AbandonAttempts,
             DisplaceHiddenWork,
             CopyEnvironments,
+            RecordAddresses,
         }
     }
 }

@@ -356,8 +356,14 @@ async fn invite(args: &Args, config: &Config, is_drill: bool) -> Result<Vec<Stri
     let ca_cert = args.ca_cert(config)?;
     let client = Client::with_ca(&addrs, &token, ca_cert.as_deref())?;
     output::warn(
-        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert, ca_mark: None })
-            .err(),
+        SavedLogins::remember(SavedLogin {
+            addrs,
+            peers: Vec::new(),
+            token: client.token().to_owned(),
+            ca_cert,
+            ca_mark: None,
+        })
+        .err(),
     );
     start::wait_for_release(&client).await?;
     let mut tokens = Vec::new();

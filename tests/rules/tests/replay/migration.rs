@@ -116,6 +116,7 @@ fn link(cluster: &mut Cluster) {
         scopes: Vec::new(),
         app_url: String::new(),
         has_forge_names: false.into(),
+        sign_in_urls: Vec::new().into(),
     };
     cluster.done(PutConnection { name: "forge".into(), settings: settings.into(), expected_version: None });
 

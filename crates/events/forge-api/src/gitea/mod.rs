@@ -37,9 +37,13 @@ impl Platform for Gitea {
         json!([])
     }
 
-    fn oauth_application(&self, name: &str, redirect_url: &str) -> Option<(&'static str, Value)> {
-        let body = json!({ "name": name, "redirect_uris": [redirect_url], "confidential_client": true });
+    fn oauth_application(&self, name: &str, redirect_urls: &[String]) -> Option<(&'static str, Value)> {
+        let body = json!({ "name": name, "redirect_uris": redirect_urls, "confidential_client": true });
         Some(("/user/applications/oauth2", body))
+    }
+
+    fn edits_applications(&self) -> bool {
+        true
     }
 
     fn new_webhook(&self, NewWebhook { url, secret, .. }: &NewWebhook<'_>) -> Option<Value> {

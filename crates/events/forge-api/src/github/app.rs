@@ -131,6 +131,12 @@ impl App {
         })
     }
 
+    pub async fn move_webhook(&self, url: &str) -> Result<(), Error> {
+        let body = json!({ "url": url });
+        let call = Call::post("change the webhook of the GitHub App", "/app/hook/config", &body);
+        self.api(&self.jwt()?).send(Call { method: "PATCH", ..call }).await.map(drop)
+    }
+
     /// Returns what an organization or a personal account has granted to the App.
     pub async fn granted_permissions(&self, owner: &str) -> Result<Permissions, Error> {
         let purpose = format!("read the installation of the GitHub App for {owner:?}");

@@ -77,14 +77,14 @@ pub fn app_name(organization: Option<&str>) -> String {
 }
 
 /// The value of the form field `manifest`. GitHub sends the code to `redirect_url`, and people who sign in to
-/// `callback_url`. The App is private: only its owner can install it.
+/// one of `callback_urls`. The App is private: only its owner can install it.
 #[must_use]
 pub fn manifest(
     name: &str,
     public_url: &str,
     webhook_url: &str,
     redirect_url: &str,
-    callback_url: &str,
+    callback_urls: &[String],
 ) -> Value {
     let permissions: Map<String, Value> =
         PERMISSIONS.iter().map(|(name, level, _)| ((*name).to_owned(), (*level).into())).collect();
@@ -95,7 +95,7 @@ pub fn manifest(
         "url": public_url,
         "hook_attributes": { "url": webhook_url, "active": true },
         "redirect_url": redirect_url,
-        "callback_urls": [callback_url],
+        "callback_urls": callback_urls,
         "public": false,
         "default_permissions": permissions,
         "default_events": events,

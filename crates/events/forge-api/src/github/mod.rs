@@ -59,7 +59,7 @@ impl Platform for GitHub {
         json!({})
     }
 
-    fn oauth_application(&self, _name: &str, _redirect_url: &str) -> Option<(&'static str, Value)> {
+    fn oauth_application(&self, _name: &str, _redirect_urls: &[String]) -> Option<(&'static str, Value)> {
         None
     }
 

@@ -52,9 +52,8 @@ impl Platform for GitLab {
         reply.head.code == 422 || reply.head.code == 404 && reply.message().contains("Commit Not Found")
     }
 
-    fn oauth_application(&self, name: &str, redirect_url: &str) -> Option<(&'static str, Value)> {
-        let body =
-            json!({ "name": name, "redirect_uri": redirect_url, "scopes": "read_api", "confidential": true });
+    fn oauth_application(&self, name: &str, redirect_urls: &[String]) -> Option<(&'static str, Value)> {
+        let body = json!({ "name": name, "redirect_uri": redirect_urls.join("\n"), "scopes": "read_api", "confidential": true });
         Some(("/applications", body))
     }
 

@@ -111,6 +111,7 @@ async fn connect() -> (Arc<SlowCluster>, Server) {
         scopes: Vec::new(),
         app_url: String::new(),
         has_forge_names: false.into(),
+        sign_in_urls: Vec::new().into(),
     });
     cluster.apply(PutConnection {
         name: "forge".into(),

@@ -133,6 +133,7 @@ impl Organization {
             scopes: Vec::new(),
             app_url: String::new(),
             has_forge_names: false.into(),
+            sign_in_urls: Vec::new().into(),
         });
         cluster.apply(PutConnection { name: NAME.into(), settings, expected_version: None }.into());
         Self { cluster, connector, forge, repos }
@@ -140,7 +141,14 @@ impl Organization {
 
     async fn lead(&self) -> Infallible {
         let version = self.cluster.state().connections.get(&NAME.into()).unwrap().version;
-        Box::pin(self.connector.clone().watch(NAME.into(), version, INTERVAL, TaskBoard::default())).await
+        Box::pin(self.connector.clone().watch(
+            NAME.into(),
+            version,
+            INTERVAL,
+            TaskBoard::default(),
+            Arc::new(Vec::new),
+        ))
+        .await
     }
 
     /// Lets a new leader watch the connection until `end` is ready.

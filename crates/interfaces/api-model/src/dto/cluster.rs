@@ -66,6 +66,21 @@ pub struct NodeView {
     pub linked_to: Option<String>,
 }
 
+impl NodeView {
+    /// Returns the word with which pages and commands describe the node.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        match (self.lost, self.drain || self.leaving, self.busy) {
+            (true, ..) => "lost",
+            _ if self.unreachable => "unreachable",
+            _ if !self.obstacles.is_empty() => "unfit",
+            (false, true, 0) => "drained",
+            (false, true, _) => "draining",
+            (false, false, _) => "ready",
+        }
+    }
+}
+
 /// Whether a node gets new jobs.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -111,6 +111,10 @@ pub struct PutConnection {
     /// For OpenID Connect: further scopes to request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scopes: Option<Vec<String>>,
+    /// The peers' URLs whose callbacks you have allowed in the application. Troupe keeps this list itself for an
+    /// application that it has made in Gitea or Forgejo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_in_urls: Option<Vec<String>>,
 }
 
 /// Answer to adding or changing a connection.

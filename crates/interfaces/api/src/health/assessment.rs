@@ -71,15 +71,17 @@ impl Facts {
             member.checkup.is_none() || !member.stores_entries() || member.late_proofs().any(is_own)
         };
 
-        let is_stalled = |member: &&MemberFacts| member.is_stalled(&shared) || !member.votes && is_unproven(member);
+        let is_stalled =
+            |member: &&MemberFacts| member.is_stalled(&shared) || !member.votes && is_unproven(member);
         self.members.iter().filter(is_stalled).map(|member| member.id).collect()
     }
 
     /// Returns how many more voters can fail before the cluster loses its quorum.
     pub(super) fn tolerated_failures(&self) -> usize {
         let shared = self.shared_faults();
-        let works =
-            |member: &&MemberFacts| member.stores_entries() && !self.is_behind(member) && !member.is_stalled(&shared);
+        let works = |member: &&MemberFacts| {
+            member.stores_entries() && !self.is_behind(member) && !member.is_stalled(&shared)
+        };
 
         let voters = || self.members.iter().filter(|member| member.votes);
         let mut working = voters().filter(works).map(|member| member.id).collect();
@@ -144,6 +146,11 @@ impl Assessment {
         self.problems().next().is_none()
     }
 
+    /// Returns whether sign-in and webhooks survive [`Self::tolerated_failures`] too.
+    pub fn keeps_access(&self) -> bool {
+        self.findings.iter().all(|(check, _)| *check != "access")
+    }
+
     /// Summarizes the assessment in one sentence, without a final full stop.
     pub fn summary(&self, has_leader: bool) -> String {
         let state = if self.is_well() { "well" } else { "unwell" };
@@ -151,6 +158,9 @@ impl Assessment {
         match self.tolerated_failures {
             _ if !has_quorum => format!("The cluster is {state}, and accepts no changes"),
             0 => format!("The cluster is {state}; no more voters may fail"),
+            _ if !self.keeps_access() => {
+                format!("The cluster is {state}, but sign-in or webhooks may stop if a peer fails")
+            }
             1 => format!("The cluster is {state}; 1 more voter may fail"),
             more => format!("The cluster is {state}; {more} more voters may fail"),
         }

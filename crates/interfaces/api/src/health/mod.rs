@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own assessment. The assessment
 //! therefore needs neither a leader nor free disk space.
 
+mod access_checks;
 pub(crate) mod assessment;
 mod backup_checks;
 mod clock_checks;
@@ -16,6 +17,7 @@ mod node_checks;
 pub mod obstacles;
 mod pool_checks;
 mod progress_checks;
+mod queue_checks;
 mod stuck_checks;
 mod task_checks;
 mod trace_checks;
@@ -33,10 +35,11 @@ pub(crate) use task_checks::task_reports;
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// The checks of work that a drill leaves undone on purpose.
-const NOT_IN_A_DRILL: [&str; 6] = ["pools", "deliveries", "stuck", "statuses", "statements", "connections"];
+const NOT_IN_A_DRILL: [&str; 8] =
+    ["pools", "queue", "access", "deliveries", "stuck", "statuses", "statements", "connections"];
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 36] = [
+const CHECKS: [(&str, Check); 38] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -61,10 +64,12 @@ const CHECKS: [(&str, Check); 36] = [
     ("images", image_checks::images),
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),
+    ("queue", queue_checks::queue),
     ("stuck", stuck_checks::stuck),
     ("statuses", work_checks::statuses),
     ("statements", work_checks::statements),
     ("connections", work_checks::connections),
+    ("access", access_checks::access),
     ("traces", trace_checks::traces),
     ("trust", work_checks::trust),
     ("upgrade", node_checks::upgrade),

@@ -28,6 +28,7 @@ const CHECKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_LAG: Duration = Duration::from_secs(10);
 /// Minimum delay between two tries to give up the leadership. The next leader may be no better.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The services of this node that report its status in a checkup.
 #[derive(Clone)]
@@ -90,6 +91,8 @@ pub struct Report {
     pub facts: Facts,
     pub assessment: Assessment,
     started_at: Instant,
+    /// The peers to which this node had links at that time.
+    linked: BTreeSet<String>,
 }
 
 /// Data that is kept from one round of health checks to the next.
@@ -195,23 +198,27 @@ impl Monitor {
             return last;
         }
         let started_at = Instant::now();
+        let linked = self.linked_peers();
         let facts = self.gather_facts(&mut history).await;
         self.own.shared_faults.send_replace(facts.shared_faults());
         self.own.store.set_stalled_members(facts.stalled_members());
-        let report = Arc::new(Report { assessment: Assessment::from_facts(&facts), facts, started_at });
+        let report =
+            Arc::new(Report { assessment: Assessment::from_facts(&facts), facts, started_at, linked });
         metrics::record(&report.assessment, self.obstacles().is_empty());
         metrics::record_backup(super::last_backup_at(&report.facts));
         self.last.send_replace(Some(Arc::clone(&report)));
         report
     }
 
-    /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader since, or if the
-    /// release has risen.
+    /// Returns the latest report. Gathers a fresh report if this node has lost or found its leader or a peer since,
+    /// or if the release has risen.
     pub async fn recent_report(&self) -> Arc<Report> {
         let release = self.own.store.state().release;
         match self.last() {
             Some(last)
-                if last.facts.has_leader == self.has_leader() && last.facts.state.release == release =>
+                if last.facts.has_leader == self.has_leader()
+                    && last.facts.state.release == release
+                    && last.linked == self.linked_peers() =>
             {
                 last
             }
@@ -226,7 +233,7 @@ impl Monitor {
         let members = last.iter().flat_map(|last| &last.facts.members);
         let members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
         let state = self.own.store.state();
-        let linked = BTreeSet::from_iter(self.gateway.peers_up());
+        let linked = self.linked_peers();
         let conditions = state.nodes.iter().map(|(id, node)| {
             if *id == self.own.node {
                 return (*id, Condition { is_unreachable: false, obstacles: self.obstacles() });
@@ -283,6 +290,10 @@ impl Monitor {
         self.last.borrow().clone()
     }
 
+    fn linked_peers(&self) -> BTreeSet<String> {
+        BTreeSet::from_iter(self.gateway.peers_up())
+    }
+
     fn has_leader(&self) -> bool {
         self.own.store.live_leader().is_some()
     }
@@ -332,23 +343,28 @@ impl Monitor {
     }
 }
 
-/// Logs each health problem once. A problem must last two rounds to be logged, so that brief problems such as
+/// Logs each health problem once, and a critical one again now and then. A problem must last two rounds to be logged, so that brief problems such as
 /// a node restart are ignored.
 #[derive(Default)]
 struct ProblemLog {
     /// The checks that had problems in the last round, and the nodes concerned.
     seen: BTreeSet<(&'static str, Vec<String>)>,
     logged: BTreeSet<(&'static str, Vec<String>)>,
+    logged_at: Option<Instant>,
 }
 
 impl ProblemLog {
     fn update(&mut self, assessment: &Assessment) {
         let mut seen = BTreeSet::new();
         let mut logged = BTreeSet::new();
+        let is_reminder_due = self.logged_at.is_some_and(|at| at.elapsed() >= REMINDER_INTERVAL);
         for (check, finding) in assessment.problems() {
             let key = (*check, finding.nodes.clone());
             if self.seen.contains(&key) {
-                if !self.logged.contains(&key) {
+                if !self.logged.contains(&key)
+                    || is_reminder_due && finding.severity == super::Severity::Critical
+                {
+                    self.logged_at = Some(Instant::now());
                     tracing::warn!(
                         check,
                         problem = finding.problem,
@@ -363,6 +379,6 @@ impl ProblemLog {
         for (check, nodes) in self.logged.difference(&logged) {
             tracing::info!(check, ?nodes, "a problem of the cluster is gone");
         }
-        *self = Self { seen, logged };
+        *self = Self { seen, logged, logged_at: self.logged_at };
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
             let problem = format!("no majority can store a change, because syncs do not end on {nodes}");
             Finding::new(Critical, problem, "check the disk of node.data_dir there")
         });
-        return Vec::from_iter(stalled);
+        return Vec::from_iter(stalled.or_else(|| lost_majority(facts)));
     }
     if let Some((leader, _)) = checkups(facts).find(|(_, checkup)| checkup.leads) {
         let problem = format!("this node has no leader, although a majority follows {}", leader.name);
@@ -63,6 +63,21 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
          in cluster.seeds; only if their disks are lost for good, use `troupe cluster recover`"
     };
     vec![Finding::new(Critical, problem, advice).with_nodes(&missing)]
+}
+
+/// A follower goes on naming a dead leader for some seconds.
+fn lost_majority(facts: &Facts) -> Option<Finding> {
+    let voters = names(facts, |member| member.votes).len();
+    let missing = names(facts, |member| member.votes && !member.may_run());
+    let reached = voters - missing.len();
+    if reached > voters / 2 || missing.is_empty() || checkups(facts).any(|(_, checkup)| checkup.leads) {
+        return None;
+    }
+
+    let problem =
+        format!("this node reaches no leader, and only {reached} of {voters} voters, itself included");
+    let advice = "start the missing voters, and check the links to their cluster ports";
+    Some(Finding::new(Critical, problem, advice).with_nodes(&missing))
 }
 
 pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {

@@ -24,6 +24,11 @@ impl MemberFacts {
         self.checkup.iter().flat_map(|checkup| checkup.tasks.iter())
     }
 
+    /// A member that the leader does not hear may still answer this node.
+    pub(super) fn may_run(&self) -> bool {
+        self.answers || self.checkup.is_some()
+    }
+
     pub(super) fn overdue_proofs(&self) -> impl Iterator<Item = Task> {
         self.reports().filter(|report| report.is_lasting).filter_map(TaskReport::proof)
     }
@@ -60,12 +65,13 @@ impl Facts {
         SHARED_PROOFS.into_iter().filter(|proof| has_majority && is_shared(proof)).collect()
     }
 
-    /// Returns the voters whose disks stand still, if the others are no majority.
+    /// Returns the voters whose disks stand still, if the others that run are no majority.
     pub(super) fn disks_that_stop_changes(&self) -> Vec<&str> {
         let voters = || self.members.iter().filter(|member| member.votes);
         let stalled = Vec::from_iter(voters().filter(|member| member.stands_still_in(Task::SyncProof)));
+        let storing = voters().filter(|member| member.may_run() && !member.stands_still_in(Task::SyncProof));
 
-        let has_majority = voters().count() - stalled.len() > voters().count() / 2;
+        let has_majority = storing.count() > voters().count() / 2;
         stalled.into_iter().filter(|_| !has_majority).map(|member| member.name.as_str()).collect()
     }
 
@@ -79,8 +85,8 @@ impl Facts {
 
     /// Lists the faulty links between members that run, as caller, target and fault.
     fn link_faults(&self) -> impl Iterator<Item = (&MemberFacts, &MemberFacts, &LinkFault)> {
-        let runs = |member: &MemberFacts| member.answers || member.checkup.is_some();
-        let running = move |id: NodeId| self.members.iter().find(|member| member.id == id && runs(member));
+        let running =
+            move |id: NodeId| self.members.iter().find(|member| member.id == id && member.may_run());
         checkups(self).filter(|(caller, _)| caller.answers).flat_map(move |(caller, checkup)| {
             checkup.link_faults.iter().filter_map(move |(to, fault)| Some((caller, running(*to)?, fault)))
         })

@@ -21,6 +21,10 @@ pub use api_model::operations::connections::{
     CheckConnection, ListConnections, PutConnection, RemoveConnection,
 };
 
+const MAX_WAIT_FOR_ADDRESSES: std::time::Duration = std::time::Duration::from_secs(5);
+/// GitHub allows an App this many callback URLs.
+const MAX_CALLBACKS: usize = 10;
+
 endpoint!(ListConnections => list_connections);
 
 async fn list_connections(call: &Call<'_, ListConnections>) -> Result<Page<ConnectionView>, Problem> {
@@ -43,6 +47,10 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
         expected_version: before.as_ref().map(|before| before.version),
     };
     call.commit(command.into()).await?;
+    if server.own_application().await.is_ok_and(|application| application.is_some()) {
+        wait_for_addresses(call.api, &name).await;
+    }
+
     let app_url = &server.settings.app_url;
     Ok(PutConnectionReply {
         name: name.to_string(),
@@ -51,6 +59,18 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
         install_url: (!app_url.is_empty()).then(|| format!("{app_url}/installations/new")),
         warnings,
     })
+}
+
+/// Gives the leader a moment to tell the forge the cluster's addresses. If it needs longer, health shows that.
+async fn wait_for_addresses(api: &Api, name: &Arc<str>) {
+    let is_done = || {
+        let entrances = api.connector.entrances();
+        api.store.state_without_old_runs().connections.get(name).is_none_or(|known| {
+            *known.settings.sign_in_urls == entrances && known.webhooks.changing.is_empty()
+        })
+    };
+    let mut applied = api.store.applied();
+    drop(tokio::time::timeout(MAX_WAIT_FOR_ADDRESSES, applied.wait_for(|_| is_done())).await);
 }
 
 /// Builds the settings to store, and checks them with their server. Unless `may_change_forge` is set, they lack an OAuth
@@ -70,7 +90,19 @@ pub(crate) async fn prepare(
     // Fail now if the node has no key. The next step may create an application in the forge.
     connector.seal_json(Purpose::Connection(name), &secrets).or_problem()?;
     let old_credentials = serde_json::json!([settings.client_id, secrets]);
+    let declared = input.sign_in_urls.clone();
+    let is_made_here = input.client_id.is_none();
     complete_credentials(api, name, input, &mut settings, &mut secrets, may_change_forge).await?;
+    if let Some(urls) = declared {
+        *settings.sign_in_urls =
+            urls.iter().map(|url| parse_base_url("sign_in_urls", url.trim())).collect::<Result<_, _>>()?;
+    } else if before.is_none_or(|before| before.settings.client_id != settings.client_id)
+        && api.store.state_without_old_runs().release.has(domain::Capability::PeerUrls)
+    {
+        *settings.sign_in_urls =
+            if is_made_here { sign_in_urls(api, settings.kind) } else { vec![connector.base_url()] };
+    }
+
     // Sealing the same credentials again would show in the audit log as a change of them.
     settings.secrets =
         match before.filter(|_| old_credentials == serde_json::json!([settings.client_id, secrets])) {
@@ -80,25 +112,50 @@ pub(crate) async fn prepare(
     let mut server = connector.server_with(name, Arc::new(settings), secrets).await.or_problem()?;
     let app_url = server.check().await.or_problem()?.unwrap_or_default();
     Arc::make_mut(&mut server.settings).app_url = app_url;
-    if !server.settings.client_id.is_empty() {
-        server.provider().check().await.or_problem()?;
+    if !server.settings.client_id.is_empty()
+        && let Err(error) = server.provider().check().await
+    {
+        // The leader mends an application of Troupe's own.
+        if server.own_application().await.or_problem()?.is_none() {
+            return Err(error).or_problem();
+        }
     }
     Ok(server)
 }
 
+/// Returns the cluster's URLs that a new application allows.
+fn sign_in_urls(api: &Api, kind: ConnectionKind) -> Vec<String> {
+    let mut urls = api.connector.entrances();
+    if Forge::from_connection(kind).is_some_and(Forge::connects_as_app) {
+        urls.truncate(MAX_CALLBACKS);
+    }
+    urls
+}
+
+fn callback_urls(api: &Api, kind: ConnectionKind, name: &str) -> Vec<String> {
+    sign_in_urls(api, kind).iter().map(|url| forge_sync::callback_url(url, name)).collect()
+}
+
 pub(crate) async fn warnings(api: &Api, queries: &Queries, server: &Server) -> Vec<String> {
-    let mut warnings = Vec::from_iter(public_url_warning(api));
+    let mut warnings = Vec::from_iter(private_address_warning(api, queries, server));
     warnings.extend(server.organization_problems().await);
     warnings.extend(queries.lockout_warning(&server.name, &server.settings));
     warnings
 }
 
-/// Webhooks and sign-ins use one URL. Without `http.public_url`, each node would give its own.
-fn public_url_warning(api: &Api) -> Option<String> {
-    let url = api.connector.base_url();
-    api.http.public_url.is_empty().then(|| {
-        format!("http.public_url is not set, so the forge and browsers must reach this node at {url}; set it on all nodes")
-    })
+/// By default, these forges refuse to send webhooks to a private address, and their API does not show the setting.
+fn private_address_warning(api: &Api, queries: &Queries, server: &Server) -> Option<String> {
+    let is_private = |url: &String| match url::Url::parse(url).ok().as_ref().and_then(url::Url::host) {
+        Some(url::Host::Ipv4(address)) => address.is_private(),
+        Some(url::Host::Ipv6(address)) => address.is_unique_local(),
+        _ => false,
+    };
+
+    let is_new = queries.connection(&server.name).is_none();
+    let advice = server
+        .private_address_advice()
+        .filter(|_| is_new && api.connector.entrances().iter().any(is_private))?;
+    Some(format!("the forge may refuse to send webhooks: since {advice}"))
 }
 
 /// Combines the request with the existing settings, and checks the result. Leaves the credentials out.
@@ -147,6 +204,7 @@ pub(crate) fn merge_settings(
             .unwrap_or_else(|| usual_claim.to_owned()),
         scopes: input.scopes.clone().or(before.map(|before| before.scopes.clone())).unwrap_or_default(),
         app_url: String::new(),
+        sign_in_urls: before.map(|before| before.sign_in_urls.clone()).unwrap_or_default(),
         has_forge_names: input
             .forge_names
             .or(before.map(|before| *before.has_forge_names))
@@ -214,8 +272,10 @@ async fn complete_credentials(
         // Try the token first, so that a wrong one is not blamed on the application.
         forge.account().await.or_problem()?;
         let callback = api.connector.callback_url(name);
-        (settings.client_id, secrets.client_secret) =
-            forge.create_oauth_application("Troupe", &callback).await.map_err(|error| {
+        (settings.client_id, secrets.client_secret) = forge
+            .create_oauth_application(&callback_urls(api, settings.kind, name))
+            .await
+            .map_err(|error| {
                 let how = format!(
                     "or create one with the redirect URL {callback}, and give its client id and secret"
                 );
@@ -256,7 +316,8 @@ pub async fn manifest_form(
     // Anybody who reads the code in that redirect can fetch the App's key.
     let redirect = format!("{}{redirect_path}", api.connector.encrypted_url());
     let accepted = github::accepted_webhook_url(&settings.api_url, &webhook);
-    let manifest = github::manifest(&title, &base, &accepted, &redirect, &api.connector.callback_url(name));
+    let manifest =
+        github::manifest(&title, &base, &accepted, &redirect, &callback_urls(api, settings.kind, name));
     let client = api.connector.client().await.or_problem()?;
     let kind = match owner {
         Some(owner) => github::account_kind(&client, &settings.api_url, owner).await.ok(),

@@ -46,6 +46,10 @@ pub struct Client {
     /// Index of the current address, modulo the number of addresses. Shared between clones.
     addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
+    /// What the cluster has last said its URLs are. Shared between clones.
+    cluster_urls: Arc<Mutex<Vec<String>>>,
+    /// Whether the token is that of a saved login, which then learns those URLs.
+    pub(crate) is_saved: bool,
     ca: Option<Arc<Path>>,
     marks: Marks,
     /// The plain addresses on other machines that have agreed to take a token.
@@ -64,7 +68,7 @@ fn build_http(
     let mut builder =
         reqwest::Client::builder().http1_only().connect_timeout(CONNECT_TIMEOUT).read_timeout(read_timeout);
     // A proxy would see the token, and reach its own loopback.
-    if addrs.iter().all(|addr| is_loopback(addr)) {
+    if addrs.iter().any(|addr| is_loopback(addr)) {
         builder = builder.no_proxy();
     }
     Ok(match ca {
@@ -112,6 +116,8 @@ impl Client {
             ca: ca.map(Arc::from),
             marks,
             plain_addrs: Arc::default(),
+            cluster_urls: Arc::default(),
+            is_saved: false,
         })
     }
 
@@ -155,12 +161,33 @@ impl Client {
         &self.addrs
     }
 
-    /// Returns the URL of a web page on the current node.
+    /// Returns the URL of a web page. It works from other machines too, if the cluster has such an address.
     #[must_use]
     pub fn page_url(&self, path: &str, query: &[(&str, String)]) -> String {
         let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
         let separator = if query.is_empty() { "" } else { "?" };
-        format!("{}{path}{separator}{query}", self.addr())
+        let urls = self.cluster_urls();
+        let for_links = urls.first().filter(|url| is_loopback(self.addr()) && !is_loopback(url));
+        format!("{}{path}{separator}{query}", for_links.map_or(self.addr(), String::as_str))
+    }
+
+    pub(crate) fn cluster_urls(&self) -> Vec<String> {
+        self.cluster_urls.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn learn_urls(&self, response: &Response) {
+        let Some(Ok(header)) = response.headers().get(api_model::URLS_HEADER).map(|value| value.to_str())
+        else {
+            return;
+        };
+        let Ok(urls) = base_urls(&Vec::from_iter(header.split(' ').map(str::to_owned)), None) else { return };
+
+        let mut known = self.cluster_urls.lock().unwrap_or_else(PoisonError::into_inner);
+        if *known != urls && self.is_saved {
+            // The command itself has worked, and the next one tries again.
+            drop(crate::saved_logins::SavedLogins::record_peers(&self.token, &urls));
+        }
+        *known = urls;
     }
 
     pub fn use_next_addr(&self) {
@@ -237,7 +264,7 @@ impl Client {
             let addr = self.addr().to_owned();
             let mut request = request.build(&self.http, &addr);
             if !self.token.is_empty() {
-                request = request.bearer_auth(&self.token);
+                request = request.bearer_auth(&self.token).header(api_model::URLS_HEADER, "?1");
             }
             let is_last = tried.len() + 1 == self.addrs.len();
             // Probe the node before sending a request that is unsafe to repeat. Once a frozen node has
@@ -252,7 +279,10 @@ impl Client {
                         disk_full = Some(response);
                         "its disk is full".to_owned()
                     }
-                    Some(Ok(response)) => return Ok(response),
+                    Some(Ok(response)) => {
+                        self.learn_urls(&response);
+                        return Ok(response);
+                    }
                     Some(Err(error)) if error.is_connect() => {
                         tls_errors.extend(tls_cause(&error).cloned());
                         root_cause(&error)

@@ -124,6 +124,7 @@ fn typed_settings(kind: Kind, form: &Form) -> dto::PutConnection {
         manifest_code: None,
         groups_claim: form.optional("groups_claim"),
         forge_names: None,
+        sign_in_urls: None,
         scopes: (kind == Kind::Oidc).then(|| form.list("scopes")),
     }
 }

@@ -12,7 +12,7 @@ use maud::html;
 
 use super::connection_form::unused_name;
 use super::{CONNECTIONS, connections};
-use crate::cookies::{Cookie, is_on_base_host};
+use crate::cookies::{Cookie, is_on_host_of};
 use crate::forms;
 use crate::html::widgets::warnings;
 use crate::html::{Page, Section};
@@ -66,7 +66,7 @@ pub(super) async fn begin(
                     "To receive them, first set " code { "http.public_url" } " to an address that GitHub reaches."
                 }
             }
-            @if !is_on_base_host(&visit.api, &visit.request) {
+            @if !is_on_host_of(&base, &visit.request) {
                 p.notice.held {
                     span { "If your browser's address does not begin with " (base) ", " a href={ (base) (CONNECTIONS.path) } { "start again there" } "." }
                 }

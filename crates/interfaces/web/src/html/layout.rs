@@ -83,18 +83,17 @@ impl Account {
 pub struct Banner {
     pub status: Status,
     pub summary: String,
-    /// The most severe problem and what to do about it. None if the cluster is well, or if the user may not
-    /// see it.
-    pub problem: Option<(String, String)>,
+    /// The most severe problem. None if the cluster is well, or if the user may not see it.
+    pub problem: Option<String>,
 }
 
 impl Banner {
     fn render(&self, section: Option<Section>) -> Markup {
         html! {
-            @if let Some((problem, advice)) = &self.problem {
+            @if let Some(problem) = &self.problem {
                 p #health.notice.(self.status.class()) {
-                    span { strong { (self.summary) "." } br; "Problem: " (message(problem)) "." br; "To do: " (message(advice)) "." }
-                    a href="/cluster#findings" { "All findings" }
+                    span { strong { (self.summary) "." } br; (message(problem)) "." }
+                    a href="/cluster#findings" { "What to do" }
                 }
             } @else if self.status != Status::Succeeded {
                 p #health.well.(self.status.class()) { span.muted { (self.summary) } }
@@ -113,6 +112,8 @@ pub struct Page {
     pub body: Markup,
     /// If true, app.js keeps the body up to date.
     pub is_live: bool,
+    /// True if the body lists the findings of health, so that no banner repeats them.
+    pub has_findings: bool,
     /// The assets that this page loads in addition to the common ones.
     pub assets: &'static [Asset],
     /// Another origin to which a form of this page may be sent.
@@ -126,6 +127,7 @@ impl Page {
             title: title.into(),
             body,
             is_live: false,
+            has_findings: false,
             assets: &[],
             form_origin: None,
         }
@@ -165,7 +167,7 @@ impl Page {
                         p #connection role="status" {}
                     }
                     main #main data-live[self.is_live] {
-                        @if let Some(account) = viewer.account() { (account.health.render(self.section)) }
+                        @if let Some(account) = viewer.account().filter(|_| !self.has_findings) { (account.health.render(self.section)) }
                         (self.body)
                     }
                 }

@@ -40,6 +40,8 @@ pub struct ConnectionSettings {
     pub app_url: String,
     /// Whether its people have the same names in the forges that send webhooks. An administrator vouches for that.
     pub has_forge_names: SinceFormat<4, bool>,
+    /// The cluster's URLs to which the application may send people back. Empty if that is not known.
+    pub sign_in_urls: SinceFormat<7, Vec<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -53,6 +55,16 @@ pub struct Connection {
     pub problem: Option<(Timestamp, Arc<str>)>,
     /// True if the problem concerns the whole connection, not only some organisations or repositories.
     pub is_down: bool,
+    pub webhooks: SinceFormat<7, WebhookTargets>,
+}
+
+/// The cluster's URLs to which a connection's webhooks go.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WebhookTargets {
+    /// Every repository has these.
+    pub current: Vec<String>,
+    /// Some repositories may have these too, while the leader changes their webhooks.
+    pub changing: Vec<String>,
 }
 
 impl ConnectionSettings {
@@ -161,4 +173,11 @@ pub fn check_connection_name(name: &str) -> Result<(), Refusal> {
     let why = "expected 1 to 30 characters of a-z 0-9 -, the first a letter, and not group, token, node, \
                connection or new";
     Err(invalid("name", why))
+}
+
+/// Returns whether two URLs differ at most in their schemes. A node takes HTTP and HTTPS on one port.
+#[must_use]
+pub fn is_same_address(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|url| url.split_once("://").map_or(url, |(_, rest)| rest));
+    one.eq_ignore_ascii_case(other)
 }

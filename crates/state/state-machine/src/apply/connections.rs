@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::limits::MAX_CONNECTIONS;
 use domain::{
-    Capability, Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Reply, Right, Subject,
-    check_connection_name, invalid, not_found,
+    Capability, Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Release, Reply, Right, Sealed,
+    Subject, WebhookTargets, check_connection_name, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,10 @@ pub struct PutConnection {
 }
 
 impl ApplyCommand for PutConnection {
+    fn since(&self) -> Release {
+        if self.settings.sign_in_urls.is_empty() { Release::FIRST } else { Capability::PeerUrls.release() }
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }
@@ -55,6 +59,7 @@ impl ApplyCommand for PutConnection {
             repos_version: known.filter(keeps_roles).map_or(context.fence, |known| known.repos_version),
             problem: None,
             is_down: false,
+            webhooks: known.map(|known| known.webhooks.clone()).unwrap_or_default(),
         };
         context.state.connections.insert(Arc::clone(&self.name), connection);
         forget_unused_group_ids(context.state);
@@ -137,6 +142,47 @@ impl ApplyCommand for ReportConnection {
                 let since = connection.problem.as_ref().map_or(now, |(since, _)| *since);
                 connection.problem = self.problem.as_deref().map(|why| (since, truncate_reason(why)));
                 connection.is_down = self.is_down;
+            }
+        });
+        Ok(Reply::Done)
+    }
+}
+
+/// Records what the leader has changed in a forge, so that it knows the cluster's addresses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordAddresses {
+    pub name: Arc<str>,
+    pub version: Fence,
+    pub change: AddressChange,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressChange {
+    Webhooks(WebhookTargets),
+    /// Gitea replaces an application's secret at each change.
+    Application {
+        sign_in_urls: Vec<String>,
+        secrets: Sealed,
+    },
+}
+
+impl ApplyCommand for RecordAddresses {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let name = &self.name;
+        if context.state.connections.get(name).is_none_or(|known| known.version != self.version) {
+            return Err(changed_meanwhile(format!("connection {name}")));
+        }
+
+        context.state.connections.update(name, |connection| match self.change.clone() {
+            AddressChange::Webhooks(targets) => *connection.webhooks = targets,
+            AddressChange::Application { sign_in_urls, secrets } => {
+                let settings = Arc::make_mut(&mut connection.settings);
+                *settings.sign_in_urls = sign_in_urls;
+                settings.secrets = secrets;
             }
         });
         Ok(Reply::Done)
