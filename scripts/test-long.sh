@@ -61,6 +61,7 @@ readonly PARTS=(
     "one-status     a Gitea that requires only the status of the whole commit"
     "company        the guide with a default Gitea, also behind a proxy"
     "leaks          the first guide from a second machine, with a capture of its traffic and planted secrets"
+    "peers          from one node to three with Gitea, and then the death of each"
     "github         500 repositories on the mock of GitHub, whose calls must fit GitHub's description"
     "api-clients    gh, octokit, PyGithub and go-github at GITHUB_API_URL"
     "vault          identity tokens in Vault"
@@ -209,7 +210,7 @@ run_part() {
     systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
     hosts | release | helm | gitea | one-status | github | vault | teams | setups | systems | clients) "scripts/dev/test-$1.sh" ;;
     company) scripts/dev/test-company.sh lan && scripts/dev/test-company.sh proxy ;;
-    leaks) scripts/dev/test-leaks.sh ;;
+    leaks | peers) "scripts/dev/test-$1.sh" ;;
     api-clients) run_without_time_limit 'package(node) and test(/^api_clients::/)' ;;
     sign-in | counterparts | traces) "scripts/dev/test-$1.sh" ;;
     buildx) scripts/dev/test-buildx.sh ;;

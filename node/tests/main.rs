@@ -148,6 +148,7 @@ mod web_log;
 mod web_repo;
 mod web_run;
 mod web_settings;
+mod whole;
 mod worker_protocol;
 mod workers;
 mod workflow_files;

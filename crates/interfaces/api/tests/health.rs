@@ -618,3 +618,12 @@ fn majority_of_stalled_disks_is_critical_and_explains_their_silence() {
     );
     assert!(problems_of(&facts, "nodes").is_empty());
 }
+
+#[test]
+fn four_voters_with_one_dead_and_one_hung_accept_no_changes() {
+    let mut facts = well(4);
+    facts.members[3].answers = false;
+    facts.members[3].checkup = None;
+    fail_proof(&mut facts, 2, "sync_proof", true);
+    assert!(Assessment::from_facts(&facts).summary(true).ends_with("accepts no changes"));
+}

@@ -1,0 +1,121 @@
+//! Three peers need no load balancer, and one silent server delays no other.
+
+use fixtures::wait::until;
+use fixtures::{MockForge, PrivateGit};
+use reqwest::Method;
+use serde_json::{Value, json};
+use testbed::cluster::{Cluster, Plan};
+
+use crate::support::TROUPE;
+use crate::trust_support::Team;
+
+const WORKFLOW: &str = "on: push\njobs: { test: { runs-on: linux, steps: [run: 'true'] } }";
+
+async fn three_peers() -> Cluster {
+    let cluster = Cluster::start_with(&Plan { binary: Some(TROUPE.into()), ..Plan::fake(3) }).await;
+    cluster.agreed().await;
+    cluster
+}
+
+async fn put(cluster: &Cluster, path: &str, body: Value) {
+    let answer = cluster.nodes[0].request(Method::PUT, path).json(&body).send().await.unwrap();
+    assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
+}
+
+/// Connects the forge through the first peer, and enables a repository.
+async fn connect(cluster: &Cluster, forge: &MockForge, mut connection: Value) -> (u64, PrivateGit) {
+    let git = PrivateGit::named("acme/app", WORKFLOW, "", "").unwrap();
+    let id = forge.add_repo("acme/app", &git.url());
+    forge.set_head(id, "main", &git.commit("README", "").unwrap()).unwrap();
+
+    connection["url"] = forge.url().into();
+    connection["groups"] = json!(["acme"]);
+    put(cluster, "/v1/connections/forge", connection).await;
+    put(cluster, "/v1/connections/forge/repos/acme/app", Value::Null).await;
+    (id, git)
+}
+
+/// Returns where a browser is sent that begins a sign-in at this peer.
+async fn sign_in_target(cluster: &Cluster, peer: usize) -> String {
+    let browser = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+    let answer = browser.get(format!("{}/login/forge", cluster.nodes[peer].url())).send().await.unwrap();
+    answer.headers()["location"].to_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
+    let mut cluster = three_peers().await;
+    let forge = MockForge::gitlab().unwrap();
+    forge.add_administrator("bot");
+    forge.set_member("acme", "bot", Some(fixtures::mock_forge::Role::Admin));
+    let (id, git) = connect(&cluster, &forge, json!({ "kind": "gitlab", "token": forge.personal_token("bot") })).await;
+    until("each peer has a webhook", async || (forge.hooks().len() == 3).then_some(())).await;
+
+    cluster.nodes[0].kill();
+    cluster.leader().await;
+    let mut codes = forge.push(id, "main", &git.commit("change", "").unwrap(), "bot").unwrap();
+    codes.retain(|code| (200..300).contains(code));
+    assert_eq!(codes.len(), 2);
+
+    until("the forge has a status", async || forge.statuses().pop()).await;
+    assert_eq!(cluster.nodes[1].get("/v1/runs").await["items"].as_array().map(Vec::len), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn app_follows_the_peers_and_health_says_what_sign_in_depends_on() {
+    let mut cluster = three_peers().await;
+    let forge = MockForge::github().unwrap();
+    let first = cluster.nodes[0].url();
+    let urls = ["/login/forge/callback", "/v1/connections/forge/webhook"].map(|path| format!("{first}{path}"));
+    let app = forge.register_application(&urls[0], &urls[1]).unwrap();
+    forge.set_installed("acme", true);
+    let connection = json!({
+        "kind": "github", "client_id": app.client_id, "client_secret": app.client_secret,
+        "private_key": app.private_key, "webhook_secret": app.webhook_secret,
+    });
+    let (id, git) = connect(&cluster, &forge, connection).await;
+
+    let health = cluster.nodes[1].health_with("sign-in with forge depends on n1").await;
+    assert!(health.out.contains("may stop if a peer fails"), "{}", health.out);
+    assert!(sign_in_target(&cluster, 1).await.starts_with(&first));
+    let all = Vec::from_iter(cluster.nodes.iter().map(testbed::node::Node::url));
+    put(&cluster, "/v1/connections/forge", json!({ "sign_in_urls": all })).await;
+    cluster.nodes[1].health_with("1 more voter may fail").await;
+
+    cluster.nodes[0].kill();
+    let commit = git.commit("change", "").unwrap();
+    assert_eq!(forge.push(id, "main", &commit, "ann").unwrap(), [0]);
+    until("the commit has a check", async || forge.check_runs().into_iter().find(|one| one.commit == commit)).await;
+    assert!(sign_in_target(&cluster, 1).await.starts_with(&forge.url()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_server_is_named_and_delays_no_poll_of_another() {
+    let team = Team::start(WORKFLOW, crate::shells::configure).await;
+    // The kernel completes the connections, and nobody answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = silent.local_addr().unwrap().to_string();
+    for number in 0..17 {
+        let body = json!({ "clone_url": format!("http://{server}/old/r{number}"), "poll_seconds": 5 });
+        let command = team.node.put(&format!("/v1/repos/old/r{number}"), body).await;
+        assert!(command.0.is_success(), "{}", command.1);
+    }
+
+    team.register("team/demo", json!({ "poll_seconds": 5 })).await;
+    let is_listed = |state: &cluster_state::ClusterState| state.repos.iter().any(|(id, _)| state.has_seen_all_refs(*id));
+    team.node.until_state("the sound server is polled", is_listed).await;
+    let words = format!("{server} does not answer");
+    team.node.get_until("/v1/health", "health names the server", |health| health.to_string().contains(&words)).await;
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_that_only_a_drained_node_could_take_is_a_finding() {
+    let team = Team::start(WORKFLOW, crate::shells::configure).await;
+    team.set("drain alone").await;
+    team.node.post("/v1/runs", json!({ "script": "true" })).await;
+
+    let health = team.cli("health").await;
+    assert!(health.code == 1 && health.stdout.contains("no node can take 1 queued job"), "{}", health.text());
+    team.node.stop().await;
+}
