@@ -58,7 +58,8 @@ fn parts(
     let statuses = notify::Settings {
         base_url: "https://ci.example.com".to_owned(),
         http_port: None,
-        mailer: None,
+        mailer: None.into(),
+        own_url: String::new(),
         timeout: patience,
         vault: vault.clone(),
     };

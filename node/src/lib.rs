@@ -13,6 +13,7 @@ mod headroom;
 mod http;
 #[doc(hidden)]
 pub mod internals;
+mod live_config;
 mod log_queue;
 mod logging;
 mod managed_keys;

@@ -76,10 +76,21 @@ impl CertificateRenewal {
         Ok(())
     }
 
-    /// Also looks after each of `reloads`, which may have brought a new CA.
-    pub(crate) async fn repeat(self, mut reloads: watch::Receiver<()>) {
-        while !matches!(tokio::time::timeout(CHECK_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
+    /// Also looks after each of `reloads`, which may have brought a new CA, and after a change of the public URL.
+    pub(crate) async fn repeat(
+        mut self,
+        mut reloads: watch::Receiver<()>,
+        live: Arc<crate::live_config::LiveConfig>,
+    ) {
+        loop {
+            let now = live.current();
+            self.hosts = now.config.http.hosts();
             self.renew_if_due().await;
+
+            tokio::select! {
+                reload = tokio::time::timeout(CHECK_INTERVAL, reloads.changed()) => if matches!(reload, Ok(Err(_))) { return },
+                () = live.until_changed(&now, |config| config.http.public_url.clone()) => {}
+            }
         }
     }
 }

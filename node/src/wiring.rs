@@ -14,6 +14,7 @@ use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
 use attempt::{self, LocalPeer, PeerServices};
+use common::live::Live;
 use common::tasks::TaskBoard;
 use containers::eviction::DiskSpace;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
@@ -109,6 +110,7 @@ pub(crate) struct PeerAccess {
     pub(crate) bulk: mpsc::Receiver<Link>,
     /// Also has the keys for secrets.
     pub(crate) notify: notify::Settings,
+    pub(crate) bucket: Live<Option<Bucket>>,
 }
 
 /// The running actors, and what the rest of the node shares with them.
@@ -146,7 +148,12 @@ pub(crate) async fn start(
         }
         ClusterAccess::Worker(uplink) => (uplink.clone(), uplink.clone(), mirrors.with_relay(uplink.clone())),
     };
-    let storage = cluster_storage(config, node, &replica, peers, &data, tasks.clone())?;
+    let bucket = match &access {
+        ClusterAccess::Peer(peer) => peer.bucket.clone(),
+        // Only peers reach the bucket.
+        ClusterAccess::Worker(_) => None.into(),
+    };
+    let storage = cluster_storage(config, node, &replica, peers, bucket, &data, tasks.clone());
     // A local run's cluster ends with the run.
     let copies = (!config.image.is_for_local_run).then(|| attempt::DownloadCopies(storage.clone()));
     let mirrors = match &copies {
@@ -342,12 +349,12 @@ fn cluster_storage(
     node: NodeId,
     replica: &SharedReplica,
     peers: Arc<dyn Peers>,
+    bucket: Live<Option<Bucket>>,
     data: &Path,
     tasks: TaskBoard,
-) -> Result<ClusterStorage, Error> {
-    let config::Storage { replicas, copy_timeout_ms, bucket, .. } = &config.storage;
-    let bucket = (!bucket.is_empty()).then(|| Bucket::connect(bucket, &config.storage.options()));
-    Ok(ClusterStorage::new(replication::StorageParts {
+) -> ClusterStorage {
+    let config::Storage { replicas, copy_timeout_ms, .. } = &config.storage;
+    ClusterStorage::new(replication::StorageParts {
         node,
         replica: Arc::clone(replica),
         blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
@@ -355,11 +362,11 @@ fn cluster_storage(
         log_copies: LogStore::new(data.join("log-copies"), config.runner.max_log_bytes),
         indexes: data.join("index"),
         peers,
-        bucket: bucket.transpose()?,
+        bucket,
         replicas: *replicas,
         copy_timeout: Duration::from_millis(*copy_timeout_ms),
         tasks,
-    }))
+    })
 }
 
 /// Returns the callback that selects and decrypts the secrets for a job.

@@ -48,7 +48,8 @@ async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
     let forge = MockForge::gitlab().unwrap();
     forge.add_administrator("bot");
     forge.set_member("acme", "bot", Some(fixtures::mock_forge::Role::Admin));
-    let (id, git) = connect(&cluster, &forge, json!({ "kind": "gitlab", "token": forge.personal_token("bot") })).await;
+    let (id, git) =
+        connect(&cluster, &forge, json!({ "kind": "gitlab", "token": forge.personal_token("bot") })).await;
     until("each peer has a webhook", async || (forge.hooks().len() == 3).then_some(())).await;
 
     cluster.nodes[0].kill();
@@ -66,7 +67,8 @@ async fn app_follows_the_peers_and_health_says_what_sign_in_depends_on() {
     let mut cluster = three_peers().await;
     let forge = MockForge::github().unwrap();
     let first = cluster.nodes[0].url();
-    let urls = ["/login/forge/callback", "/v1/connections/forge/webhook"].map(|path| format!("{first}{path}"));
+    let urls =
+        ["/login/forge/callback", "/v1/connections/forge/webhook"].map(|path| format!("{first}{path}"));
     let app = forge.register_application(&urls[0], &urls[1]).unwrap();
     forge.set_installed("acme", true);
     let connection = json!({
@@ -85,7 +87,8 @@ async fn app_follows_the_peers_and_health_says_what_sign_in_depends_on() {
     cluster.nodes[0].kill();
     let commit = git.commit("change", "").unwrap();
     assert_eq!(forge.push(id, "main", &commit, "ann").unwrap(), [0]);
-    until("the commit has a check", async || forge.check_runs().into_iter().find(|one| one.commit == commit)).await;
+    until("the commit has a check", async || forge.check_runs().into_iter().find(|one| one.commit == commit))
+        .await;
     assert!(sign_in_target(&cluster, 1).await.starts_with(&forge.url()));
 }
 
@@ -102,10 +105,13 @@ async fn silent_server_is_named_and_delays_no_poll_of_another() {
     }
 
     team.register("team/demo", json!({ "poll_seconds": 5 })).await;
-    let is_listed = |state: &cluster_state::ClusterState| state.repos.iter().any(|(id, _)| state.has_seen_all_refs(*id));
+    let is_listed =
+        |state: &cluster_state::ClusterState| state.repos.iter().any(|(id, _)| state.has_seen_all_refs(*id));
     team.node.until_state("the sound server is polled", is_listed).await;
     let words = format!("{server} does not answer");
-    team.node.get_until("/v1/health", "health names the server", |health| health.to_string().contains(&words)).await;
+    team.node
+        .get_until("/v1/health", "health names the server", |health| health.to_string().contains(&words))
+        .await;
     team.node.stop().await;
 }
 
@@ -118,4 +124,53 @@ async fn job_that_only_a_drained_node_could_take_is_a_finding() {
     let health = team.cli("health").await;
     assert!(health.code == 1 && health.stdout.contains("no node can take 1 queued job"), "{}", health.text());
     team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
+    let team = Team::start(WORKFLOW, crate::shells::configure).await;
+    let mail = fixtures::MailServer::start().unwrap();
+    let bucket = fixtures::BucketServer::gcs().unwrap();
+    let set = json!({
+        "http.public_url": "https://ci.example.com/", "queue.retention_hours": "87600",
+        "mail.url": mail.url(), "mail.from": "ci@example.com",
+        "storage.bucket": bucket.url, "storage.bucket_options": toml::to_string(&bucket.options).unwrap(),
+    });
+    let (status, answer) = team.node.put("/v1/cluster/config", json!({ "set": set })).await;
+    assert_eq!(status, 200, "{answer}");
+
+    team.set("notify add all --mail ann@example.com").await;
+    team.set("notify test all").await;
+    assert!(format!("{:?}", mail.received(1).unwrap()).contains("https://ci.example.com"));
+    team.push("refs/heads/main").await;
+    let is_in_bucket = |state: &cluster_state::ClusterState| {
+        state.copies.iter().any(|(_, copies)| copies.places.contains(&domain::CopyLocation::Bucket))
+    };
+    team.node.until_state("the log is in the bucket", is_in_bucket).await;
+    assert_eq!(team.node.store().state().default_artifact_days(), None);
+
+    for (words, cause) in [
+        ("cluster unset storage.bucket", "only copies"),
+        ("cluster set queue.log_days=many", "whole number"),
+        ("cluster set backup.keep=0", "1 to 1000"),
+        ("cluster set raft.election_ms=900", "each node's file"),
+        ("cluster set mail.url=mail.example.com", "smtps://"),
+    ] {
+        let refused = team.cli(words).await;
+        assert!(refused.code != 0 && refused.stderr.contains(cause), "{words}: {}", refused.text());
+    }
+
+    let shown = [team.set("cluster config").await, team.text("/v1/audit").await].concat();
+    assert!(shown.contains("storage.bucket_options=***"), "{shown}");
+    assert!(bucket.options.keys().all(|option| !shown.contains(option)), "{shown}");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_setting_applies_while_a_peer_is_dead() {
+    let mut cluster = three_peers().await;
+    cluster.nodes[2].kill();
+    cluster.leader().await;
+    put(&cluster, "/v1/cluster/config", json!({ "set": { "storage.replicas": "1" } })).await;
+    assert_eq!(cluster.nodes[1].get("/v1/storage").await["replicas"], 1);
 }

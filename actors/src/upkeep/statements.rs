@@ -152,7 +152,11 @@ fn statement_retention(state: &ClusterState, options: &Options) -> Option<Durati
     }
 
     let of_runs = Duration::from_millis(options.retention.agreed_in(state).run_millis?);
-    let longest_days = state.largest_setting(&PROVENANCE_DAYS);
-    let of_members = Duration::from_secs(longest_days.saturating_mul(DAY_SECONDS));
-    Some(of_members.max(options.statement_retention).max(of_runs))
+    let days = state.safe_setting(&PROVENANCE_DAYS, 0);
+    let own = if state.stored_setting(&PROVENANCE_DAYS).is_some() {
+        Duration::ZERO
+    } else {
+        options.statement_retention
+    };
+    Some(Duration::from_secs(days.saturating_mul(DAY_SECONDS)).max(own).max(of_runs))
 }

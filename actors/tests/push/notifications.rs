@@ -47,7 +47,8 @@ impl World {
             http_port: None,
             base_url: "https://ci.example.com".to_owned(),
             vault: Vault::read(&dir.path().join("key")).unwrap(),
-            mailer: Some(Mailer::new(&of_mail).unwrap()),
+            mailer: Some(Mailer::new(&of_mail).unwrap()).into(),
+            own_url: String::new(),
             timeout: PATIENCE * 10,
         };
         let state = (NodeId(1), OneCopy::led_by(NodeId(1)));

@@ -120,7 +120,7 @@ impl Shelves {
             log_copies: LogStore::new(dir.join("log-copies"), 0),
             indexes: dir.join("index"),
             peers: Arc::clone(self) as _,
-            bucket: None,
+            bucket: None.into(),
             replicas: 2,
             copy_timeout: PATIENCE * 10,
             tasks: Default::default(),

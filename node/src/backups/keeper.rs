@@ -42,7 +42,7 @@ impl Keeper {
         (!url.is_empty()).then(|| BackupBucket::connect(url, &config.backup.options())).transpose()
     }
 
-    pub(crate) fn new(
+    fn new(
         config: &Config,
         store: Store,
         storage: ClusterStorage,
@@ -73,8 +73,25 @@ impl Keeper {
         }
     }
 
-    /// Runs until the future is dropped.
-    pub(crate) async fn run(mut self) {
+    /// Runs a keeper, and replaces it when its settings change. Never returns.
+    pub(crate) async fn follow(
+        live: std::sync::Arc<crate::live_config::LiveConfig>,
+        store: Store,
+        storage: ClusterStorage,
+        program: std::path::PathBuf,
+    ) {
+        loop {
+            let now = live.current();
+            let keeper =
+                Self::new(&now.config, store.clone(), storage.clone(), now.backup_bucket.clone(), &program);
+            tokio::select! {
+                () = Box::pin(keeper.run()) => {}
+                () = live.until_changed(&now, |config| config.backup.clone()) => {}
+            }
+        }
+    }
+
+    async fn run(mut self) {
         let uploader =
             Uploader::new(self.records.clone(), self.folder.path.clone(), self.bucket.take(), self.interval);
         let (newest, for_uploader) = watch::channel(None);

@@ -17,9 +17,9 @@ pub(super) struct BackupRecords {
 }
 
 impl BackupRecords {
-    /// The largest value of any peer holds, so that a mistake on one deletes nothing.
+    /// Unless one is stored, the largest value of any peer holds, so that a mistake on one deletes nothing.
     pub(super) fn keep(&self) -> usize {
-        self.store.state().largest_setting(&settings::BACKUP_KEEP).max(self.keep) as usize
+        self.store.state().safe_setting(&settings::BACKUP_KEEP, self.keep) as usize
     }
 
     pub(super) fn on_record(&self, place: CopyLocation) -> BackupFolder {

@@ -15,6 +15,7 @@ mod registry;
 mod sections;
 mod shared;
 mod storage;
+pub(crate) mod stored;
 mod traces;
 mod worker;
 

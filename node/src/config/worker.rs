@@ -80,8 +80,6 @@ impl Config {
         let mut config: Self = extract(&sources)?;
         config.node.pool.clone_from(&welcome.pool);
         config.node.chooses_slots = self.node.chooses_slots && welcome.offer.is_none();
-        // Only peers reach the bucket.
-        config.storage.bucket.clear();
         if let Some(PoolSettings { labels, capacity, properties, .. }) = &welcome.offer {
             let node = &mut config.node;
             node.taints = properties.taints.iter().cloned().collect();

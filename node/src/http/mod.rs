@@ -79,7 +79,7 @@ impl Site for Routes {
                 let metrics = metrics.clone();
                 let started = Instant::now();
                 let id = request_id::take_or_generate(&headers);
-                let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
+                let own_path = web::path_prefix::strip(&api.public_origin_and_path().1, path.as_str());
                 let prefix_length = path.as_str().len() - own_path.len();
                 let request = Request::new(method.clone(), own_path, &query, headers, boxed(body))
                     .map(|request| request.with_peer(peer.ip(), &api.http.proxies).over(channel));
@@ -140,7 +140,8 @@ async fn route(api: &Arc<Api>, request: Request) -> Response {
         && request.header("authorization").is_some()
         && request.segments.first().is_some_and(|root| root == "v1");
 
-    let below_prefix = |page| web::path_prefix::add(api.http.public_origin_and_path().1, page).boxed();
+    let below_prefix =
+        |page| async { web::path_prefix::add(&api.public_origin_and_path().1, page).await }.boxed();
     let mut response = if web::serves(&request) {
         below_prefix(web::answer(api.clone(), request).boxed().await).await
     } else {

@@ -25,8 +25,9 @@ use workers::{Hub, HubParts};
 
 use crate::admin_socket::AdminSocket;
 use crate::backups::Keeper;
-use crate::config::{Config, Mail};
+use crate::config::Config;
 use crate::http::{Destination, RequestHook, Routes};
+use crate::live_config::{Effective, LiveConfig};
 use crate::managed_keys::{self, CertificateRenewal};
 use crate::trace_export::{TraceDestination, TraceExporter};
 use crate::wiring::{self, ClusterAccess, PeerAccess, RunningActors};
@@ -95,8 +96,7 @@ impl Server {
             renewal.renew_if_due().await;
         }
         let vault = load_vault(config)?;
-        let mailer = build_mailer(config)?;
-        let backup_bucket = Keeper::bucket(config).map_err(Error::BackupBucket)?;
+        let from_file = Effective::new(config, &Default::default())?;
         let trace_destination = TraceDestination::from_config(config)?;
         // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
@@ -159,12 +159,14 @@ impl Server {
         if is_drill {
             egress::begin_drill();
         }
-        let mailer = mailer.filter(|_| !is_drill);
+        let live = LiveConfig::new(from_file, store.clone(), vault.clone(), board.clone());
+        let mailer = if is_drill { None.into() } else { live.part(|now| now.mailer.clone()) };
         let trace_destination = trace_destination.filter(|_| !is_drill);
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             let reloads = identity.reloads();
-            services.add("renewal", move || renewal.clone().repeat(reloads.clone()));
+            let live = Arc::clone(&live);
+            services.add("renewal", move || renewal.clone().repeat(reloads.clone(), Arc::clone(&live)));
         }
         let actor_links = store.members_only(actor_links);
         let bulk_links = store.members_only(bulk_links);
@@ -189,6 +191,7 @@ impl Server {
             actors: actor_links,
             bulk: bulk_links,
             notify: notify.clone(),
+            bucket: live.part(|now| now.bucket.clone()),
         };
         let access = ClusterAccess::Peer(access.into());
         let shared_faults = obstacles::SharedFaults::default();
@@ -226,6 +229,7 @@ impl Server {
         let api = Api {
             store: store.clone().into(),
             http: config.http.clone(),
+            config: live.clone(),
             hook_memory: api::HookMemory::default(),
             added_workflows: api::test_results::AddedWorkflows::default(),
             hook_readers: api::hook_parser_permits(),
@@ -273,8 +277,11 @@ impl Server {
         });
         actors.answer_other_requests(other_requests(examined, Arc::downgrade(&hub)));
         supervise_hub(&services, hub, worker_links);
-        let keeper = Keeper::new(config, store.clone(), storage.clone(), backup_bucket, program);
-        services.add("backups", move || keeper.clone().run());
+        let backups = (store.clone(), storage.clone(), program.to_owned());
+        services.add("backups", move || {
+            let (store, storage, program) = backups.clone();
+            Keeper::follow(Arc::clone(&live), store, storage, program)
+        });
         if let Some(exporter) = exporter {
             let exporter = Arc::new(exporter);
             let gateway = actors.gateway().clone();
@@ -339,7 +346,7 @@ pub(crate) fn check_files(config: &Config) -> Result<(), Error> {
     process::load_https_certificate(config)?;
     load_vault(config)?;
     load_signer(config)?;
-    build_mailer(config)?;
+    Effective::new(config, &Default::default())?;
     wiring::github_app(&config.github_app)?;
     config.traces.resolve()?;
     Ok(())
@@ -388,13 +395,6 @@ fn other_requests(node: LocalNode, hub: Weak<Hub>) -> Handler {
             }
         })
     })
-}
-
-fn build_mailer(config: &Config) -> Result<Option<notify::Mailer>, notify::Error> {
-    let Mail { url, user, password_file, from } = config.mail.clone();
-    (!url.is_empty())
-        .then(|| notify::Mailer::new(&notify::MailSettings { url, user, password_file, from }))
-        .transpose()
 }
 
 /// Loads the keys that encrypt secrets. Returns an empty vault if no key file is configured.

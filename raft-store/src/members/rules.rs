@@ -64,13 +64,15 @@ impl VotingRules {
     /// Applies the cluster-wide settings, so that one node's configuration cannot cause a voter's demotion.
     pub fn with_cluster_settings(self, state: &ClusterState) -> Self {
         let agreed = state.agreed_setting(&MAX_VOTERS);
-        let largest = self.max_voters.max(state.largest_setting(&MAX_VOTERS) as usize);
+        let largest = state.safe_setting(&MAX_VOTERS, self.max_voters as u64) as usize;
 
         Self {
             max_voters: agreed.map_or(largest, |agreed| agreed as usize),
             // Demote nobody until the cluster has agreed on a value.
             spared_voters: if agreed.is_some() { largest } else { usize::MAX },
-            dead_after: self.dead_after.max(Duration::from_millis(state.largest_setting(&DEAD_AFTER_MS))),
+            dead_after: Duration::from_millis(
+                state.safe_setting(&DEAD_AFTER_MS, self.dead_after.as_millis() as u64),
+            ),
             ..self
         }
     }

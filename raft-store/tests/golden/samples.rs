@@ -586,6 +586,13 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         state_machine::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }
             .into(),
         state_machine::RemoveConnection { name: name.clone() }.into(),
+        state_machine::StoreConfig {
+            changes: vec![(
+                name.clone(),
+                Some(domain::settings::StoredValue::Plain(domain::settings::Value::Number(1))),
+            )],
+        }
+        .into(),
         state_machine::RecordAddresses {
             name: name.clone(),
             version: Fence(1),

@@ -88,7 +88,7 @@ impl Cluster {
             log_copies: LogStore::new(self.folder("log-copies"), 0),
             indexes: self.folder("index"),
             peers: Arc::clone(&self.shared) as _,
-            bucket: self.bucket.clone(),
+            bucket: self.bucket.clone().into(),
             replicas: 2,
             copy_timeout: Duration::MAX,
             tasks: common::tasks::TaskBoard::default(),

@@ -30,7 +30,7 @@ fn value_is_kept_until_all_voters_have_another() {
         announce(&mut cluster, node, 1);
         let state = &cluster.state;
         assert_eq!(
-            (state.agreed_setting(&RETENTION_HOURS), state.largest_setting(&RETENTION_HOURS)),
+            (state.agreed_setting(&RETENTION_HOURS), state.safe_setting(&RETENTION_HOURS, 0)),
             (Some(720), 720)
         );
         assert!(
@@ -43,7 +43,7 @@ fn value_is_kept_until_all_voters_have_another() {
     assert_eq!(difference.values[&Value::Number(1)], ALL[..2]);
     announce(&mut cluster, 3, 1);
     assert_eq!(
-        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.largest_setting(&RETENTION_HOURS)),
+        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.safe_setting(&RETENTION_HOURS, 0)),
         (Some(1), 1)
     );
     assert_eq!(cluster.state.differing_settings(), []);
@@ -54,7 +54,7 @@ fn longer_retention_of_one_node_holds_deletions_back_at_once() {
     let mut cluster = with_hours(&[1, 1, 1]);
     announce(&mut cluster, 2, 720);
     assert_eq!(
-        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.largest_setting(&RETENTION_HOURS)),
+        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.safe_setting(&RETENTION_HOURS, 0)),
         (Some(1), 720)
     );
 }
@@ -79,6 +79,6 @@ fn only_member_follows_its_own_configuration() {
         });
     }
     let state = &cluster.state;
-    assert_eq!((state.agreed_setting(&RETENTION_HOURS), state.largest_setting(&RETENTION_HOURS)), (None, 0));
+    assert_eq!((state.agreed_setting(&RETENTION_HOURS), state.safe_setting(&RETENTION_HOURS, 0)), (None, 0));
     assert!(state.is_agreed_for_deletion(&RETENTION_HOURS) && state.differing_settings().is_empty());
 }

@@ -68,6 +68,8 @@ impl View {
                 .settings
                 .iter()
                 .filter(|(name, _)| SECTIONS.iter().any(|section| name.starts_with(section)));
+            // `stored_config` stays empty, because it has credentials. Its plain values are among the settings.
+            let _left_empty = selector.view.stored_config();
             selector.view.settings().extend(settings.map(|(name, value)| (name.clone(), value.clone())));
             selector
                 .view

@@ -147,7 +147,7 @@ async fn send(
 
     // Unlike the mail of a rule, personal mail arises without any operator asking for it. So a missing mail
     // server is no fault, and the mail is dropped. The account page of each person says so.
-    if is_personal && settings.mailer.is_none() {
+    if is_personal && settings.mailer.get().is_none() {
         let result = SendResult::GivenUp("the leader has no mail server".to_owned());
         let recorded = leader.replica.propose(ReportNotification { id, result }.into()).await;
         let failure = recorded.is_err().then_some(Failure::Unclear(Duration::ZERO));

@@ -6,6 +6,7 @@ pub mod disk;
 pub mod duration;
 pub mod encoding;
 pub mod error;
+pub mod live;
 pub mod oom_score;
 pub mod path;
 pub mod pattern;

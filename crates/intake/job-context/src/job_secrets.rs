@@ -190,7 +190,16 @@ fn cluster_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_
         .map(|((prefix, name), one)| (Purpose::Prefix(state.sealing_prefix(prefix, name), name), &one.value));
     let keys = state.identity_keys.iter().map(|(_, one)| (Purpose::IdentityKey, &one.key.private));
     let keys = keys.chain(state.signing_provenance_key().map(|key| (Purpose::ProvenanceKey, &key.private)));
-    let all = connections.chain(people).chain(prefixes).chain(keys).filter(|(_, sealed)| !sealed.is_empty());
+    let settings = state.stored_config.iter().filter_map(|(name, stored)| match stored {
+        domain::settings::StoredValue::Secret(sealed) => Some((Purpose::Setting(name), sealed)),
+        domain::settings::StoredValue::Plain(_) => None,
+    });
+    let all = connections
+        .chain(people)
+        .chain(prefixes)
+        .chain(keys)
+        .chain(settings)
+        .filter(|(_, sealed)| !sealed.is_empty());
     all.map(|(purpose, sealed)| StoredSecret { repo: None, name: CLUSTER_SCOPE, purpose, sealed })
 }
 

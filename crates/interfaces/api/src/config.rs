@@ -131,13 +131,6 @@ impl Http {
         format!("{}://{addr}", if self.is_tls() { "https" } else { "http" })
     }
 
-    /// Splits `public_url` into its origin and its path, without a final `/`. Either may be empty.
-    #[must_use]
-    pub fn public_origin_and_path(&self) -> (&str, &str) {
-        let url = self.public_url.trim_end_matches('/');
-        url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at))
-    }
-
     #[must_use]
     pub fn leaderless_reads(&self) -> std::time::Duration {
         std::time::Duration::from_secs(self.leaderless_reads_seconds)

@@ -34,6 +34,7 @@ pub struct Api {
     pub providers: actors::providers::Providers,
     pub store: ApiStore,
     pub http: config::Http,
+    pub config: Arc<dyn crate::operations::config::NodeConfig>,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
     pub hook_memory: crate::HookMemory,
     /// Limits the webhooks that are parsed at the same time.
@@ -71,6 +72,21 @@ pub struct Api {
 }
 
 impl Api {
+    /// Returns `http.public_url`, without a final `/`. It may be empty.
+    #[must_use]
+    pub fn public_url(&self) -> String {
+        let stored = self.store.state_without_old_runs().stored_setting(&settings::PUBLIC_URL);
+        stored.unwrap_or_else(|| self.http.public_url.trim_end_matches('/').to_owned())
+    }
+
+    /// Splits [`Self::public_url`] into its origin and its path. Either may be empty.
+    #[must_use]
+    pub fn public_origin_and_path(&self) -> (String, String) {
+        let mut origin = self.public_url();
+        let path = origin.split_off(origin.match_indices('/').nth(2).map_or(origin.len(), |(at, _)| at));
+        (origin, path)
+    }
+
     /// Returns a snapshot of the current state, as the caller may see it.
     pub fn queries(&self, caller: Option<&Caller>) -> Queries {
         let permissions = caller.map_or(Permissions::EVERYTHING, |caller| caller.permissions.clone());

@@ -19,6 +19,16 @@ pub enum Command {
     Members,
     /// Remove a member permanently; its id is never used again, its name can be.
     Remove(RemoveArgs),
+    /// List the settings that concern all nodes, and where each value comes from.
+    Config,
+    /// Store settings for all nodes. They apply without a restart, and override the nodes' files.
+    Set(crate::cluster_config::SetArgs),
+    /// Remove stored settings, so that the nodes' files apply again.
+    Unset {
+        /// Name of the setting, such as mail.url.
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+    },
     /// Make another voter the leader.
     TransferLeader {
         /// Name or id of the new leader; by default the most up-to-date voter.
@@ -113,6 +123,12 @@ pub async fn run<H: Host>(client: &Client, command: Command, json: bool) -> Resu
         Command::Backup(args) => return H::back_up(client, &args, json).await,
         Command::Backups(args) => return backup_list::run::<H>(client, &args, json).await,
         Command::Restore(args) => return H::restore(&args, json).await,
+        Command::Config => return crate::cluster_config::list(client, json).await,
+        Command::Set(args) => return crate::cluster_config::set(client, args, json).await,
+        Command::Unset { names } => {
+            let changes = api_model::dto::ConfigChanges { unset: names, ..Default::default() };
+            return crate::cluster_config::change(client, &changes, json).await;
+        }
         Command::ForgetLost { yes } => return lost_output::run(client, yes, json).await,
         Command::Reseed { config } => return H::reseed(client, &config, json).await,
         Command::Recover { config, yes } => return H::recover(&config, yes, json).await,

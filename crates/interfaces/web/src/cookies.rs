@@ -32,7 +32,7 @@ impl Cookie {
     }
 
     pub(super) fn set(&self, api: &Api, request: &Request, value: &str, mut response: Response) -> Response {
-        let (origin, prefix) = api.http.public_origin_and_path();
+        let (origin, prefix) = api.public_origin_and_path();
         let public_host = origin.strip_prefix("https://");
         let is_https = api.http.is_tls()
             || request.channel == Channel::Https

@@ -66,7 +66,8 @@ pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
     };
     let queries = api.queries(Some(&caller));
     let all = queries.runs(api).workflow_statuses(None, form_value(&request.query, "branch")).await?;
-    let base = api.http.base_url(request.header("host").unwrap_or_default());
+    let public_url = Some(api.public_url()).filter(|url| !url.is_empty());
+    let base = public_url.unwrap_or_else(|| api.http.own_url(request.header("host").unwrap_or_default()));
     let projects =
         all.iter().filter_map(|((repo, _), status)| project(&queries.repo(*repo)?.name, &base, status));
     let document = html! {

@@ -110,7 +110,7 @@ fn is_from_another_site(api: &Api, request: &Request) -> bool {
         (Some(site), _) => site != "same-origin",
         (None, Some(origin)) => {
             let is_direct = origin.split_once("://").map(|(_, host)| host) == request.header("host");
-            !is_direct && origin != api.http.public_origin_and_path().0
+            !is_direct && origin != api.public_origin_and_path().0
         }
         (None, None) => false,
     }

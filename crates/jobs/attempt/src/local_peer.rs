@@ -175,7 +175,7 @@ impl PeerServices for LocalPeer {
     }
 
     fn largest_cache_quota(&self) -> u64 {
-        self.state().largest_setting(&CACHES_REPOSITORY_MIB) << 20
+        self.state().safe_setting(&CACHES_REPOSITORY_MIB, 0) << 20
     }
 
     fn may_run_engine_elsewhere(&self) -> bool {

@@ -73,7 +73,7 @@ pub struct Settings {
     /// The port of `http.listen`, which takes both HTTP and HTTPS. None if the operator has named a proxy.
     pub http_port: Option<u16>,
     pub vault: Vault,
-    pub mailer: Option<Mailer>,
+    pub mailer: common::live::Live<Option<Mailer>>,
     /// Time limit for one request or mail.
     pub timeout: Duration,
 }
@@ -85,20 +85,22 @@ impl Default for Settings {
             own_url: String::new(),
             http_port: None,
             vault: Vault::default(),
-            mailer: None,
+            mailer: None.into(),
             timeout: Duration::from_secs(15),
         }
     }
 }
 
-const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.from on all nodes";
+const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.from with `troupe cluster set`";
 
 impl Settings {
     /// Returns a copy that uses the cluster-wide public URL as `base_url`, if one is set.
     #[must_use]
     pub fn with_cluster_settings(&self, state: &cluster_state::ClusterState) -> Self {
         let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
-        Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
+        let is_stored = state.stored_setting(&domain::settings::PUBLIC_URL).is_some();
+        let own = if is_stored { &self.own_url } else { &self.base_url };
+        Self { base_url: agreed.unwrap_or_else(|| own.clone()), ..self.clone() }
     }
 
     /// Returns `base_url` for requests that carry a credential: with HTTPS, if it leads over a network straight to a
@@ -153,10 +155,7 @@ impl Settings {
     pub fn mail_target(&self, addresses: &[String]) -> Result<NotificationTarget, Error> {
         let bare = addresses.iter().map(|text| bare_address("mail", text));
         let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
-        self.mailer
-            .as_ref()
-            .map(|_| NotificationTarget::Mail { to })
-            .ok_or_else(|| invalid("mail", NO_MAILER))
+        self.mailer.get().map(|_| NotificationTarget::Mail { to }).ok_or_else(|| invalid("mail", NO_MAILER))
     }
 
     /// Sends the notification about a run, without retrying. Adds the mail addresses that got it to
@@ -199,7 +198,7 @@ impl Settings {
                 webhook::send(message, &url, &secret, **format, self.timeout).await
             }
             NotificationTarget::Mail { to } => {
-                let mailer = self.mailer.as_ref().ok_or_else(|| Failure::temporary(NO_MAILER))?;
+                let mailer = self.mailer.get().ok_or_else(|| Failure::temporary(NO_MAILER))?;
                 Box::pin(mailer.send(message, to, reached, self.timeout)).await
             }
         }

@@ -45,6 +45,8 @@ pub struct Mailer {
     security: Security,
     user: String,
     password_file: PathBuf,
+    /// Replaces the file.
+    stored_login: Option<Credentials>,
     from: Mailbox,
 }
 
@@ -65,6 +67,11 @@ pub(crate) fn parse_mailbox(field: &'static str, text: &str) -> Result<Mailbox, 
 impl Mailer {
     /// Checks the settings and the password file. Does not contact the server. Blocking.
     pub fn new(settings: &MailSettings) -> Result<Self, Error> {
+        Self::with_password(settings, None)
+    }
+
+    /// Like [`Self::new`], with a password that the cluster has stored.
+    pub fn with_password(settings: &MailSettings, password: Option<String>) -> Result<Self, Error> {
         let forms = "expected smtps://HOST (TLS), smtp://HOST (STARTTLS) or smtp://HOST?tls=none";
         let bad = || invalid("mail.url", forms);
         let url = Url::parse(settings.url.trim()).map_err(|_| bad())?;
@@ -86,6 +93,9 @@ impl Mailer {
             security,
             user: settings.user.clone(),
             password_file: settings.password_file.clone(),
+            stored_login: password
+                .filter(|_| !settings.user.is_empty())
+                .map(|password| Credentials::new(settings.user.clone(), password)),
             from: parse_mailbox("mail.from", &settings.from)?,
         };
         if mailer.credentials()?.is_some() && security == Security::None && !mailer.is_local() {
@@ -101,11 +111,20 @@ impl Mailer {
     /// Returns the SMTP login, if one is configured. Reads the password file on every call, so that a
     /// password change needs no restart.
     fn credentials(&self) -> Result<Option<Credentials>, Error> {
+        if self.stored_login.is_some() {
+            return Ok(self.stored_login.clone());
+        }
+
         let path = &self.password_file;
         match (self.user.is_empty(), path.as_os_str().is_empty()) {
             (true, true) => return Ok(None),
             (false, false) => {}
-            _ => return Err(invalid("mail.user", "set both mail.user and mail.password_file, or neither")),
+            _ => {
+                return Err(invalid(
+                    "mail.user",
+                    "set both mail.user and mail.password_file, or neither; `troupe cluster set` takes mail.password",
+                ));
+            }
         }
         let unread =
             |error| invalid("mail.password_file", format!("failed to read {}: {error}", path.display()));

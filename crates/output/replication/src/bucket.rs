@@ -88,8 +88,8 @@ impl BucketListing {
 }
 
 impl ClusterStorage {
-    pub(crate) fn bucket(&self) -> io::Result<&Bucket> {
-        self.parts.bucket.as_ref().ok_or_else(|| io::Error::other("storage.bucket is not set on this node"))
+    pub(crate) fn bucket(&self) -> io::Result<Bucket> {
+        self.parts.bucket.get().ok_or_else(|| io::Error::other("storage.bucket is not set on this node"))
     }
 
     /// Returns the bucket, and claims it for this cluster if it has no owner. Fails if another cluster owns

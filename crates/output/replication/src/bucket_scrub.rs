@@ -87,7 +87,7 @@ impl ClusterStorage {
         let has_losses =
             || state.copies.iter().any(|(_, copies)| copies.places.is_empty() && !*copies.forgotten);
         if self.has_clusters_bucket(&state) && has_losses() {
-            self.scrub_bucket(&BucketListing::read(self.bucket()?).await?, clock::now()).await?;
+            self.scrub_bucket(&BucketListing::read(&self.bucket()?).await?, clock::now()).await?;
         }
         Ok(())
     }

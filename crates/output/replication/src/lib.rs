@@ -62,7 +62,7 @@ pub struct StorageParts {
     pub indexes: PathBuf,
     pub peers: Arc<dyn bulk::Peers>,
     /// The object store to which blobs are moved, if one is configured.
-    pub bucket: Option<Bucket>,
+    pub bucket: common::live::Live<Option<Bucket>>,
     /// This node's `storage.replicas`. At least 1.
     pub replicas: u8,
     /// This node's `storage.copy_timeout_ms`.
@@ -160,7 +160,7 @@ impl ClusterStorage {
     /// any.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
         let may_delete = state.is_agreed_for_deletion(&settings::REPLICAS) && self.uses_agreed_bucket(state);
-        may_delete.then(|| self.parts.replicas.max(state.largest_setting(&settings::REPLICAS) as u8))
+        may_delete.then(|| state.safe_setting(&settings::REPLICAS, self.parts.replicas.into()) as u8)
     }
 
     /// Returns whether this node's bucket setting matches the cluster's. Also true if neither has a bucket.
@@ -177,7 +177,7 @@ impl ClusterStorage {
     }
 
     fn has_clusters_bucket(&self, state: &ClusterState) -> bool {
-        self.parts.bucket.is_some() && self.uses_agreed_bucket(state)
+        self.parts.bucket.get().is_some() && self.uses_agreed_bucket(state)
     }
 
     /// Returns how long the report of a finished attempt waits for its output to be replicated.

@@ -268,7 +268,7 @@ impl ClusterStorage {
                 earliest = Instant::now() + MIN_BUCKET_SCRUB_INTERVAL;
             }
             let listing = tasks
-                .watch(Task::BucketScrub, async { crate::BucketListing::read(self.bucket()?).await })
+                .watch(Task::BucketScrub, async { crate::BucketListing::read(&self.bucket()?).await })
                 .await;
             let Ok(listing) = listing else {
                 tasks.record(Task::BucketScrub, &listing);

@@ -95,7 +95,7 @@ impl ClusterStorage {
             // disk.
             places.extend(state.peers().map(|(id, _)| CopyLocation::Node(*id)));
             // Somebody may have put a lost object back.
-            places.extend(self.parts.bucket.as_ref().map(|_| CopyLocation::Bucket));
+            places.extend(self.parts.bucket.get().map(|_| CopyLocation::Bucket));
         }
         places.retain(|place| *place != self.local_place());
         places.sort_by_cached_key(|place| (!state.is_live(*place), self.is_suspect(*place), *place));
@@ -277,7 +277,7 @@ impl BlobReader {
 
     fn not_found_error(&self) -> io::Error {
         match self.failures.is_empty() {
-            true if self.storage.parts.bucket.is_some() => {
+            true if self.storage.parts.bucket.get().is_some() => {
                 io::Error::new(ErrorKind::NotFound, "neither the bucket nor a node has a copy any more")
             }
             true => io::Error::new(ErrorKind::NotFound, "no node has a copy any more"),

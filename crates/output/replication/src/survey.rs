@@ -115,7 +115,7 @@ impl ClusterStorage {
 
     /// Returns whether the logs of running attempts are replicated to a second node.
     pub(crate) fn replicates_logs(&self) -> bool {
-        self.replicas(&self.parts.replica.state()) > 1 || self.parts.bucket.is_some()
+        self.replicas(&self.parts.replica.state()) > 1 || self.parts.bucket.get().is_some()
     }
 
     /// Removes from `garbage` the blobs that this node must keep: its listed copies, under-replicated

@@ -194,14 +194,14 @@ async fn disk_of_a_removed_node_is_found_under_its_new_id() {
 
 async fn collect(cluster: &Cluster, n: u64, min_age: Duration) -> std::io::Result<u64> {
     let node = cluster.node(n);
-    let listing = replication::BucketListing::read(node.parts().bucket.as_ref().unwrap()).await?;
+    let listing = replication::BucketListing::read(&node.parts().bucket.get().unwrap()).await?;
     node.collect_bucket(&listing, min_age, cluster.state().now).await
 }
 
 #[tokio::test]
 async fn bucket_keeps_a_blob_until_nothing_uses_it() {
     let bucket = Bucket::in_memory();
-    let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()));
+    let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()).into());
     let (blob, run) = produce(&cluster).await;
     survey(&cluster, &[1]).await;
     assert_eq!(
@@ -228,7 +228,7 @@ async fn bucket_keeps_a_blob_until_nothing_uses_it() {
 async fn bucket_of_another_cluster_is_left_alone_and_nodes_take_the_copies() {
     let bucket = Bucket::in_memory();
     bucket.put("cluster", "another".into()).await.unwrap();
-    let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()));
+    let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()).into());
     let (blob, _) = produce(&cluster).await;
     assert_eq!(holders(&cluster, blob), [1, 2]);
     assert!(bucket.list("blobs").try_next().await.unwrap().is_none());
@@ -240,7 +240,7 @@ async fn bucket_of_another_cluster_is_left_alone_and_nodes_take_the_copies() {
 #[tokio::test]
 async fn damaged_object_is_replaced_or_counts_as_lost_until_it_is_put_back() {
     let bucket = Bucket::in_memory();
-    let cluster = Cluster::with(1, |parts| parts.bucket = Some(bucket.clone()));
+    let cluster = Cluster::with(1, |parts| parts.bucket = Some(bucket.clone()).into());
     let (blob, _) = produce(&cluster).await;
     let node = cluster.node(1);
     let name = format!("blobs/{}", hex::encode(blob.digest));

@@ -4,16 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::NodeId;
-use domain::settings::{Difference, PEER_URL, Setting, SettingType, Value, Values};
+use domain::settings::{Difference, PEER_URL, Setting, SettingType, StoredValue, Value, Values};
 
 use crate::{ClusterState, JobView};
 
 impl JobView {
-    /// Returns the value that the cluster has adopted. Returns None if there is none or the cluster has a
-    /// single node. A node then uses its own configuration.
+    #[must_use]
+    pub fn stored_setting<T: SettingType>(&self, setting: &Setting<T>) -> Option<T> {
+        match self.stored_config().get(&setting.name.into())? {
+            StoredValue::Plain(value) => T::from_value(value),
+            StoredValue::Secret(_) => None,
+        }
+    }
+
+    /// Returns the value that the cluster has stored, or else adopted. A single node adopts none. Without a value, a
+    /// node uses its own configuration.
     #[must_use]
     pub fn agreed_setting<T: SettingType>(&self, setting: &Setting<T>) -> Option<T> {
-        T::from_value(self.settings().get(&setting.name.into()).filter(|_| !self.has_one_member())?)
+        let name = setting.name.into();
+        let applies = !self.has_one_member() || self.stored_config().get(&name).is_some();
+        T::from_value(self.settings().get(&name).filter(|_| applies)?)
     }
 
     /// Returns whether the cluster has a single node. That node's configuration applies at once, without
@@ -25,13 +35,17 @@ impl JobView {
 }
 
 impl ClusterState {
-    /// Returns the largest adopted or announced value, or 0. Code that deletes data or demotes voters uses
-    /// this value, so that it respects every member's configuration.
+    /// Returns the stored value, or else the largest of the adopted one, the announced ones and `own`. Code that deletes
+    /// data or demotes voters uses this value, so that it respects every member's configuration.
     #[must_use]
-    pub fn largest_setting(&self, setting: &Setting<u64>) -> u64 {
+    pub fn safe_setting(&self, setting: &Setting<u64>, own: u64) -> u64 {
+        if let Some(stored) = self.stored_setting(setting) {
+            return stored;
+        }
+
         let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
         let announced = announced.filter_map(|(_, values)| u64::from_value(values.get(setting.name)?));
-        announced.chain(self.agreed_setting(setting)).max().unwrap_or(0)
+        announced.chain(self.agreed_setting(setting)).fold(own, u64::max)
     }
 
     /// Returns whether data may be deleted because of this setting, which requires that all voters have
@@ -49,7 +63,12 @@ impl ClusterState {
         setting: &Setting<T>,
     ) -> bool {
         let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
+        let own = own.filter(|_| self.stored_setting(setting).is_none());
         own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
+    }
+
+    fn follows_files(&self, name: &Arc<str>) -> bool {
+        &**name != PEER_URL.name && !self.stored_config.contains(name)
     }
 
     /// Returns the values that all of these nodes have announced, and that are not adopted yet.
@@ -60,7 +79,7 @@ impl ClusterState {
             return Values::new();
         };
         let is_due = |(name, value): &(&Arc<str>, &Value)| {
-            &***name != PEER_URL.name
+            self.follows_files(name)
                 && self.settings.get(name) != Some(value)
                 && others.iter().all(|other| other.get(*name) == Some(value))
         };
@@ -76,8 +95,7 @@ impl ClusterState {
                 all.entry(name).or_default().entry(value).or_default().push(*node);
             }
         }
-        let differing =
-            all.into_iter().filter(|(name, values)| values.len() > 1 && &***name != PEER_URL.name);
+        let differing = all.into_iter().filter(|(name, values)| values.len() > 1 && self.follows_files(name));
         differing.map(|(name, values)| Difference { name, agreed: self.settings.get(name), values }).collect()
     }
 }

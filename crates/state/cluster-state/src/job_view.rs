@@ -62,6 +62,7 @@ macro_rules! job_view_tables {
             run_orders: RunOrder(::domain::RunId => ::domain::RunOrder),
             network_lists: NetworkList(::domain::ListTarget => ::std::sync::Arc<::domain::StoredList>),
             kept_downloads: KeptDownload(::domain::DownloadKey => ::domain::KeptDownload),
+            stored_config: StoredConfig(::std::sync::Arc<str> => ::domain::settings::StoredValue),
         }
     };
 }

@@ -68,15 +68,14 @@ impl Retention {
         values
     }
 
-    /// Returns the longest time that this node or any other asks for.
+    /// Returns the stored times, or else the longest that this node or any other asks for.
     #[must_use]
     pub fn longest_in(self, state: &ClusterState) -> Self {
         let own = self.with_defaults();
-        let others = Self::read(|setting| Some(state.largest_setting(setting)));
         Self {
-            run_hours: own.run_hours.max(others.run_hours),
-            log_days: own.log_days.max(others.log_days),
-            artifact_days: own.artifact_days.max(others.artifact_days),
+            run_hours: state.safe_setting(&RETENTION_HOURS, own.run_hours),
+            log_days: state.safe_setting(&LOG_DAYS, own.log_days),
+            artifact_days: state.safe_setting(&ARTIFACT_DAYS, own.artifact_days),
         }
     }
 

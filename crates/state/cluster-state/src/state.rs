@@ -303,6 +303,8 @@ macro_rules! tables {
             kept_downloads: KeptDownload(::domain::DownloadKey => ::domain::KeptDownload) of Cluster,
             /// The schedules of ad hoc jobs, by name.
             job_schedules: JobSchedule(::std::sync::Arc<str> => ::domain::JobSchedule) of Cluster,
+            /// The settings that override the nodes' files. Plain values are in `settings` too, where workers get them.
+            stored_config: StoredConfig(::std::sync::Arc<str> => ::domain::settings::StoredValue) of Cluster,
         }
     };
 }

@@ -1,7 +1,8 @@
 //! Settings that concern the whole cluster (docs/adr/0030).
 //!
 //! Each node announces the values in its configuration. The cluster adopts a value when all voters have
-//! announced it, and keeps that value until all voters agree on another.
+//! announced it, and keeps that value until all voters agree on another. A stored value overrides that
+//! (docs/adr/0108).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,6 +31,14 @@ impl fmt::Display for Value {
             Self::List(list) => write!(f, "{list:?}"),
         }
     }
+}
+
+/// A value that an administrator has stored in the cluster. It overrides the nodes' files.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum StoredValue {
+    Plain(Value),
+    /// Holds the text as it was typed.
+    Secret(crate::Sealed),
 }
 
 /// Values by the name of their setting, such as `queue.retention_hours`.

@@ -57,6 +57,8 @@ pub enum Purpose<'a> {
     IdentityKey,
     /// A private key that signs the statements about artifacts.
     ProvenanceKey,
+    /// A stored setting of the nodes. Holds its name.
+    Setting(&'a str),
 }
 
 /// Used in place of a repository name when sealing the secrets of connections, people and name prefixes. No
@@ -247,6 +249,7 @@ fn associated_data(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
         Purpose::Statuses => ("statuses", String::new()),
         Purpose::IdentityKey => ("identity key", String::new()),
         Purpose::ProvenanceKey => ("provenance key", String::new()),
+        Purpose::Setting(name) => ("setting", name.to_owned()),
         Purpose::RuleUrl(name) => ("rule url", name.to_owned()),
         Purpose::RuleSecret(name) => ("rule secret", name.to_owned()),
         Purpose::Connection(name) => ("connection", name.to_owned()),

@@ -268,6 +268,7 @@ fn describe<'a>(
             let [groups, all] = [&put.settings.groups, &put.settings.enable_all].map(|list| list.join(","));
             ("connection.put", format!("{name} {url} groups={groups} enable_all={all}"))
         }
+        C::StoreConfig(store) => ("config.set", store.describe()),
         C::RemoveConnection(remove) => ("connection.remove", remove.name.to_string()),
         C::SignIn(sign_in) => ("sign_in", sign_in.connection.to_string()),
         C::RecordRefusedSignIn(record) => ("sign_in", record.connection.to_string()),

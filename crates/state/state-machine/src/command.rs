@@ -32,9 +32,9 @@ use crate::{
     ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared,
     Reserve, RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
     RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic,
-    SetRepoOptions, SetShadow, SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreSecret,
-    StoreVariable, SubmitRun, SwitchPreset, SwitchRepo, SwitchWorkflow, Tick, TickJobSchedule, Unplace,
-    UpdateLinkedRepo, UseCache,
+    SetRepoOptions, SetShadow, SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreConfig,
+    StoreSecret, StoreVariable, SubmitRun, SwitchPreset, SwitchRepo, SwitchWorkflow, Tick, TickJobSchedule,
+    Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -217,6 +217,7 @@ commands! {
             DisplaceHiddenWork,
             CopyEnvironments,
             RecordAddresses,
+            StoreConfig,
         }
     }
 }

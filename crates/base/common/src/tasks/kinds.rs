@@ -205,6 +205,7 @@ tasks! {
     Pools => cluster_task("pools", "record a change of a pool").on_leader(),
     Membership => cluster_task("membership", "change the members or what they agree on").on_leader(),
     Announcements => cluster_task("announcements", "tell the cluster about the node"),
+    Settings => task("settings", "use the stored settings", "correct them with `troupe cluster set`, or give that node the key for secrets"),
 
     LogFiles => task("log_files", "look after the files of the Raft log", CHECK_DISK),
     Snapshots => task("snapshots", "write a snapshot of the state", CHECK_DISK),

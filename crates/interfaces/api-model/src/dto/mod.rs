@@ -10,6 +10,7 @@ mod backups;
 mod caches;
 mod cluster;
 mod comparisons;
+mod config;
 mod connections;
 mod deletion;
 mod deliveries;
@@ -74,6 +75,7 @@ pub use cluster::{
     ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
 };
 pub use comparisons::{ChangeView, ComparedFile, ComparisonView, FileVersion};
+pub use config::{ConfigChanges, ConfigSource, ConfigView};
 pub use connections::{
     ConnectionCheckView, ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts,
     CredentialCheck, ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,

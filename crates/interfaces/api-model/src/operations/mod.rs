@@ -5,6 +5,7 @@ pub mod artifacts;
 pub mod audit;
 pub mod backup;
 pub mod caches;
+pub mod config;
 pub mod connections;
 pub mod credential_checks;
 pub mod deletion;

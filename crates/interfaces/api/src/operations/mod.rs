@@ -6,6 +6,7 @@ pub mod artifacts;
 pub mod audit;
 pub mod backup;
 pub mod caches;
+pub mod config;
 pub mod connections;
 pub mod credential_checks;
 pub mod deletion;
@@ -181,6 +182,8 @@ pub const ALL: &[&Endpoint] = &[
     jobs::ListAttempts::ENDPOINT,
     jobs::GetAttempt::ENDPOINT,
     queue::GetQueue::ENDPOINT,
+    config::ListConfig::ENDPOINT,
+    config::ChangeConfig::ENDPOINT,
     policy::GetQueuePolicy::ENDPOINT,
     policy::PutQueuePolicy::ENDPOINT,
     queue::PlanJob::ENDPOINT,

@@ -31,7 +31,7 @@ async fn choose_own_mail(call: &mut Call<'_, ChooseOwnMail>) -> Result<OwnMailVi
 
 fn view(call: &Context<'_>) -> Result<OwnMailView, Problem> {
     let mut view = call.queries().own_mail_view(call.person()?);
-    if call.api.notify.mailer.is_none() {
+    if call.api.notify.mailer.get().is_none() {
         view.problem = Some(
             "the cluster has no mail server; an administrator can set mail.url and mail.from".to_owned(),
         );

@@ -52,9 +52,12 @@ impl Queries {
     }
 
     /// Returns what a node's configuration says about the whole cluster, for administrators only.
-    pub fn configured_settings(&self, node: NodeId) -> Option<&domain::settings::Values> {
-        let values = self.state.announced_settings.get(&node)?;
-        self.has_right(Right::Admin, Subject::Cluster).then_some(&**values)
+    pub fn configured_setting(&self, node: NodeId, name: &str) -> Option<&domain::settings::Value> {
+        let value = match self.state.stored_config.get(&name.into()) {
+            Some(domain::settings::StoredValue::Plain(value)) => value,
+            _ => self.state.announced_settings.get(&node)?.get(name)?,
+        };
+        self.has_right(Right::Admin, Subject::Cluster).then_some(value)
     }
 
     /// Returns when somebody has last fetched a complete backup.

@@ -17,6 +17,9 @@ use crate::visit::Visit;
 
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let folders = visit.get(ListBackups {}).await?.items;
+    let mut settings = visit.get(api::operations::config::ListConfig {}).await?.items;
+    settings.retain(|setting| setting.name.starts_with("backup."));
+
     let rows = html! { @for folder in &folders { (row(visit, folder)) } };
     Ok(BACKUPS.page(html! {
         (list_card("Scheduled backups", "None has been taken yet.", rows, html! {}))
@@ -30,7 +33,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
                 (post_button(visit, "/cluster/backup?blobs=true", "Download with logs and artifacts"))
             }
         }))
-        (configuration::file_card(visit, "Schedule and bucket", "backup."))
+        (configuration::config_card("Schedule and bucket", &settings))
     }))
 }
 

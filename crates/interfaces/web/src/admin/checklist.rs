@@ -54,9 +54,7 @@ pub(super) fn render(visit: &Visit, is_open: bool) -> Markup {
 fn steps(visit: &Visit) -> [Step; 6] {
     let queries = visit.queries();
     let has_forge = !queries.own_forges().is_empty();
-    let bucket = queries
-        .configured_settings(visit.api.storage.parts().node)
-        .and_then(|all| all.get(BACKUP_BUCKET.name));
+    let bucket = queries.configured_setting(visit.api.storage.parts().node, BACKUP_BUCKET.name);
     [
         Step {
             is_done: has_forge,
@@ -77,7 +75,7 @@ fn steps(visit: &Visit) -> [Step; 6] {
             url: roles::give_url("", "administrator"),
         },
         Step {
-            is_done: visit.api.notify.mailer.is_some(),
+            is_done: visit.api.notify.mailer.get().is_some(),
             title: "Set a mail server",
             reason: "People then hear of their failures, and of approvals that wait for them.",
             url: "/configuration#mail".to_owned(),

@@ -1,64 +1,123 @@
 //! The settings of the whole cluster: those that it stores, and those that only the nodes' files have.
 
-use api::Problem;
+use api::dto::{ConfigChanges, ConfigView};
+use api::operations::config::{ChangeConfig, ListConfig};
 use api::settings::Topic;
+use api::{Answer, Problem};
 use common::text::count;
 use common::{duration, size};
-use domain::settings::Value;
 use maud::{Markup, html};
 
 use super::{CONFIGURATION, checklist, stored};
-use crate::html::Page;
+use crate::forms::{Fields, FormPage, Submit};
 use crate::html::widgets::{card, message, table};
-use crate::manual;
-use crate::visit::Visit;
+use crate::html::{Page, Section};
+use crate::visit::{Form, Visit, url};
+use crate::{manual, reply};
+
+const CHANGE_PATH: &str = "/configuration/change";
 
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let all = stored::read_all(visit).await?;
-    let mail = html! {
-        p.padded {
-            @if visit.api.notify.mailer.is_some() { "This node has a mail server. " } @else { "This node has no mail server. " }
-            "Its settings are " code { "mail.url" } " and " code { "mail.from" } "."
-        }
-        (file_note())
-    };
+    let settings = visit.get(ListConfig {}).await?.items;
+    let (mail, others): (Vec<_>, Vec<_>) =
+        settings.into_iter().partition(|one| one.name.starts_with("mail."));
     Ok(CONFIGURATION.page(html! {
         (checklist::render(visit, false))
         (stored::card("Notifications", "No rule covers the whole cluster.", Topic::NotificationRule, &all))
-        div #mail { (card("Mail", mail)) }
-        (file_card(visit, "Retention, storage and limits", ""))
+        div #mail { (config_card("Mail", &mail)) }
+        (config_card("Retention, storage and limits", &others))
         p.muted { "To keep all stored settings in git, run " code { "troupe settings export" } "." }
     }))
 }
 
-/// Shows this node's values of the cluster-wide settings whose names begin with `prefix`.
-pub(super) fn file_card(visit: &Visit, title: &str, prefix: &str) -> Markup {
-    let queries = visit.queries();
-    let all = queries.configured_settings(visit.api.storage.parts().node).into_iter().flatten();
+pub(super) fn config_card(title: &str, settings: &[ConfigView]) -> Markup {
     let reference = manual::read("reference/settings.md").unwrap_or_default();
     let rows = html! {
-        @for (name, value) in all.filter(|(name, _)| name.starts_with(prefix)) {
+        @for ConfigView { name, value, source, .. } in settings {
             tr {
                 td { code { (name) } }
                 td.long { (describe_value(name, value)) }
+                td { (source.as_str()) }
                 td.prose.muted { (message(manual::describe_setting(&reference, name).unwrap_or_default())) }
             }
         }
     };
-    card(title, html! { (table(title, &["Setting", "Value", "Meaning"], "", rows)) (file_note()) })
+
+    let mut sections = Vec::from_iter(settings.iter().filter(|one| one.storable).map(section_of));
+    sections.dedup();
+    let changes = html! {
+        p.more {
+            @for section in sections { a.button href=(url(CHANGE_PATH, [("section", section)])) { "Change " (section) } " " }
+        }
+    };
+    card(title, html! { (table(title, &["Setting", "Value", "Source", "Meaning"], "", rows)) (changes) })
 }
 
-/// The end of a setting's name says its unit. Some numbers and empty tables are announced as text.
-#[must_use]
-pub fn describe_value(name: &str, value: &Value) -> String {
-    let text = match value {
-        Value::Number(number) => number.to_string(),
-        Value::Flag(flag) => (if *flag { "yes" } else { "no" }).to_owned(),
-        Value::Text(text) => text.clone(),
-        Value::List(list) => list.join(", "),
+fn section_of(setting: &ConfigView) -> &str {
+    setting.name.split('.').next().unwrap_or_default()
+}
+
+async fn selected(visit: &Visit) -> Result<Vec<ConfigView>, Problem> {
+    let mut settings = visit.get(ListConfig {}).await?.items;
+    settings.retain(|one| one.storable && section_of(one) == visit.query("section"));
+    if settings.is_empty() {
+        return Err(Problem::not_found("section of the settings", visit.query("section")));
+    }
+    Ok(settings)
+}
+
+pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<Page, Problem> {
+    let reference = manual::read("reference/settings.md").unwrap_or_default();
+    let body = html! {
+        @for ConfigView { name, value, secret, .. } in &selected(visit).await? {
+            @let help = manual::describe_setting(&reference, name).unwrap_or_default();
+            @if *secret { (fields.secret(name, name, "Leave it empty to keep what is there.")) } @else { (fields.text(name, name, help, value)) }
+        }
+        p.muted { "What you change here applies to all nodes at once, and overrides their files." }
     };
-    if ["", "[]", "{}"].contains(&text.as_str()) {
-        return "none".to_owned();
+
+    let title = format!("Change the settings of {}", visit.query("section"));
+    let page = FormPage {
+        section: Some(Section::Admin),
+        title,
+        body,
+        submit: Submit::Primary("Save"),
+        back: CONFIGURATION.path,
+    };
+    Ok(page.render(visit, fields))
+}
+
+pub(crate) async fn change(visit: &Visit, form: &Form) -> Answer {
+    let mut changes = ConfigChanges::default();
+    for ConfigView { name, value, secret, .. } in selected(visit).await? {
+        let typed = form.get(&name);
+        if typed != if secret { "" } else { &value } {
+            changes.set.insert(name.clone(), typed.to_owned());
+        }
+    }
+
+    let stored = if changes.set.is_empty() {
+        Ok(())
+    } else {
+        visit.post(ChangeConfig {}, form, &changes).await.map(drop)
+    };
+    Ok(match stored {
+        Ok(()) => reply::redirect(CONFIGURATION.path),
+        Err(problem) => {
+            visit.show_refusal(&change_dialog(visit, Fields::refused(form, &problem)).await?, &problem)
+        }
+    })
+}
+
+/// The end of a setting's name says its unit.
+#[must_use]
+pub fn describe_value(name: &str, text: &str) -> String {
+    match text {
+        "" | "[]" | "{}" => return "none".to_owned(),
+        "true" => return "yes".to_owned(),
+        "false" => return "no".to_owned(),
+        _ => {}
     }
 
     let number = text.parse::<u64>().ok().filter(|number| *number > 0);
@@ -70,14 +129,5 @@ pub fn describe_value(name: &str, value: &Value) -> String {
         "mib" => Some(size::format(number.checked_mul(1 << 20)?)),
         _ => None,
     });
-    with_unit.unwrap_or(text)
-}
-
-fn file_note() -> Markup {
-    html! {
-        p.more {
-            "These live only in each node's configuration file, usually " code { "/etc/troupe/troupe.toml" }
-            ". Change them on all peers, and restart one at a time."
-        }
-    }
+    with_unit.unwrap_or_else(|| text.to_owned())
 }

@@ -91,7 +91,7 @@ async fn show(api: &Api, path: &str, bytes: ByteStream) -> Answer {
     if content_type.starts_with("text/html")
         && let Some(at) = content::script_position(start)
     {
-        let script = html! { script src={ (api.http.public_origin_and_path().1) (assets::REPORT.url()) } {} };
+        let script = html! { script src={ (api.public_origin_and_path().1) (assets::REPORT.url()) } {} };
         head.splice(at..at, script.into_string().into_bytes());
     }
     let body = stream::iter([Ok(Bytes::from(head))]).chain(rest).boxed();

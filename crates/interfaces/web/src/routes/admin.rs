@@ -58,6 +58,8 @@ const ADMIN_ROUTES: &[(&str, Handler)] = &[
     ("backups", page!(|visit, _| backups::page(visit).await?)),
     ("cluster/backup", Post(|visit, _, _| Box::pin(backups::download(visit)))),
     ("configuration", page!(|visit, _| configuration::page(visit).await?)),
+    ("configuration/change", page!(|visit, _| configuration::change_dialog(visit, Fields::STORED).await?)),
+    ("configuration/change", Post(|visit, form, _| Box::pin(configuration::change(visit, form)))),
     ("setting", page!(|visit, _| stored::dialog(visit, Fields::STORED).await?)),
     ("setting", Post(|visit, form, _| Box::pin(stored::save(visit, form)))),
     ("setting/remove", page!(|visit, _| stored::remove_dialog(visit, Fields::STORED).await?)),

@@ -33,7 +33,7 @@ pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
                 (fact("Clone URL", html! { code { (repo.view.clone_url) } }))
                 (fact("Protected by the forge", tags_or(&repo.view.forge_protected_branches, "None")))
             } @else {
-                (fact("Webhook path", html! { code { (visit.api.http.public_origin_and_path().1) "/v1/hooks/" (repo.name) } }))
+                (fact("Webhook path", html! { code { (visit.api.public_origin_and_path().1) "/v1/hooks/" (repo.name) } }))
             }
         }
         div.more.actions {

@@ -26,7 +26,7 @@ pub async fn keep_packed(node: &NodeServices) -> Infallible {
     loop {
         sleep(PACKING_INTERVAL).await;
         let agreed_hours = node.replica.view().agreed_setting(&RETENTION_HOURS);
-        let is_alone = node.replica.view().has_one_member();
+        let is_alone = node.replica.view().has_one_member() && agreed_hours.is_none();
         let retention = commit_retention(node.options.retention, agreed_hours, is_alone);
         let packing = pack_mirrors(&node.mirrors, node.blobs.reserve(), retention);
         let packed = node.tasks().watch(Task::MirrorPacking, packing).await;

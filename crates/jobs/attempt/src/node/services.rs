@@ -121,10 +121,11 @@ impl NodeServices {
         agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
     }
 
-    /// Returns a repository's cache quota in bytes. Uses the largest value that any member has configured,
+    /// Returns a repository's cache quota in bytes. Unless one is stored, uses the largest of any member,
     /// because caches over the quota are deleted.
     pub fn caches_quota(&self) -> u64 {
-        self.options.caches_bytes.max(self.peer.largest_cache_quota())
+        let stored = self.replica.view().stored_setting(&domain::settings::CACHES_REPOSITORY_MIB);
+        stored.map_or_else(|| self.options.caches_bytes.max(self.peer.largest_cache_quota()), |mib| mib << 20)
     }
 
     pub(crate) fn public_url(&self) -> String {

@@ -336,7 +336,7 @@ impl LogReader {
                 gone(format!("a maintainer has deleted the log of attempt {attempt}"))
             }
             Some(LogRemoval::Expired) => gone(format!("the log of attempt {attempt} has expired")),
-            None if why.is_empty() && self.storage.parts.bucket.is_some() => gone(format!(
+            None if why.is_empty() && self.storage.parts.bucket.get().is_some() => gone(format!(
                 "neither the bucket nor a node has the log of attempt {attempt}; see `troupe health`"
             )),
             None if why.is_empty() => gone(format!("no node has a log of attempt {attempt}")),

@@ -87,7 +87,7 @@ impl Cluster {
             log_copies: LogStore::new(dir.join("log-copies"), 1 << 30),
             indexes: dir.join("index"),
             peers: Arc::clone(&self.shared) as _,
-            bucket: None,
+            bucket: None.into(),
             replicas: 2,
             copy_timeout: PATIENCE,
         };

@@ -83,6 +83,10 @@ impl ApplyCommand for ResealShared {
         for (name, _) in before.connections.iter().filter(|(_, one)| one.settings.secrets == *old) {
             state.connections.update(name, |one| Arc::make_mut(&mut one.settings).secrets = new.clone());
         }
+        let secret = |sealed: &Sealed| domain::settings::StoredValue::Secret(sealed.clone());
+        for (name, _) in before.stored_config.iter().filter(|(_, stored)| **stored == secret(old)) {
+            state.stored_config.insert(name.clone(), secret(new));
+        }
         for (id, _) in before.people.iter().filter(|(_, person)| person.credentials == *old) {
             state.people.update(id, |person| person.credentials = new.clone());
         }

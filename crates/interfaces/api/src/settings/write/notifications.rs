@@ -33,7 +33,7 @@ impl Writer<'_> {
             self.webhook_target(key, &name, input.clone())?
         } else if self.plan.listed[key].keys().any(|field| field == "server" || field == "format") {
             return Err(Problem::invalid("mail", "a webhook has no addresses; set mail = []"));
-        } else if self.call.api.notify.mailer.is_none() {
+        } else if self.call.api.notify.mailer.get().is_none() {
             self.report_missing(
                 key,
                 "mail",
