@@ -115,6 +115,7 @@ fn pattern_maps_no_label_of_another_system_or_processor() {
     }
 
     assert_eq!(policy.idle_patterns().count(), 0);
-    policy.runs_on.insert("windows-*".to_owned(), policy.runs_on["*"].clone());
+    let on_linux = policy.runs_on["*"].clone();
+    policy.runs_on.insert("windows-*".to_owned(), on_linux);
     assert_eq!(Vec::from_iter(policy.idle_patterns()), ["windows-*"]);
 }

@@ -98,7 +98,7 @@ async fn schedule_ends_with_the_personal_token_that_made_it() {
     let revoke = format!("DELETE /v1/me/tokens/{}", token["id"].as_str().unwrap());
     let (_, revoked) = call(&team.node, &browser, &revoke, Value::Null).await;
     assert_eq!(revoked["stopped_schedules"], json!(["nightly"]), "{revoked}");
-    assert_has(&team.cli("schedule list").await.stdout, &["its token was revoked"]);
+    assert_has(&team.set("schedule list").await, &["its token was revoked"]);
     tick(&team.node, due.plus_millis(1)).await;
     assert_eq!(team.node.store().state().runs.len(), 1);
     team.node.stop().await;

@@ -122,7 +122,7 @@ async fn job_that_only_a_drained_node_could_take_is_a_finding() {
     team.node.post("/v1/runs", json!({ "script": "true" })).await;
 
     let health = team.cli("health").await;
-    assert!(health.code == 1 && health.stdout.contains("no node can take 1 queued job"), "{}", health.text());
+    assert!(health.code == 1 && health.text().contains("no node can take 1 queued job"), "{}", health.text());
     team.node.stop().await;
 }
 

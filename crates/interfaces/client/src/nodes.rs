@@ -182,7 +182,7 @@ fn member_rows(cluster: &ClusterView, nodes: &[NodeView], names: &NodeNames) -> 
             names.display(Some(id)).to_owned(),
             id.clone(),
             role.to_owned(),
-            node.map_or("unknown", state).to_owned(),
+            node.map_or("unknown", NodeView::state).to_owned(),
             table::or_dash(lag.as_deref()),
         ]
     };

@@ -20,6 +20,7 @@ fn settings(mail: Option<MailSettings>) -> Result<Settings> {
     Ok(Settings {
         base_url: "https://ci.example.com".to_owned(),
         http_port: None,
+        own_url: String::new(),
         vault: Vault::read(file(&"ab".repeat(32))?.path())?,
         mailer: mail.as_ref().map(Mailer::new).transpose()?.into(),
         timeout: Duration::from_secs(60),

@@ -94,7 +94,7 @@ impl ClusterStorage {
 
     /// Returns the bucket, and claims it for this cluster if it has no owner. Fails if another cluster owns
     /// it.
-    async fn claim_bucket(&self) -> io::Result<&Bucket> {
+    async fn claim_bucket(&self) -> io::Result<Bucket> {
         if self.parts.replica.state().is_drill() {
             return Err(io::Error::other("a drill only reads it"));
         }

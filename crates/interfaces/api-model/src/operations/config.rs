@@ -1,7 +1,8 @@
 //! Declares the operations for the settings that concern all nodes.
 
 use crate::declaration::operation;
-use crate::dto::{ConfigChanges, ConfigView, Page};
+use crate::dto::{ConfigChanges, ConfigView};
+use crate::page::Page;
 
 operation! {
     /// List the settings that concern all nodes

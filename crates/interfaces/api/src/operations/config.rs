@@ -4,8 +4,9 @@ use cluster_state::ClusterState;
 use state_machine::StoreConfig;
 
 use crate::call::Call;
-use crate::dto::{ConfigChanges, ConfigView, Page};
+use crate::dto::{ConfigChanges, ConfigView};
 use crate::endpoint::endpoint;
+use crate::page::Page;
 use crate::problem::{OrProblem, Problem};
 pub use api_model::operations::config::{ChangeConfig, ListConfig};
 

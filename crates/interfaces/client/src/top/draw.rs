@@ -10,7 +10,7 @@ use ratatui::widgets::{Block, Borders, Paragraph, Row, Table, Wrap};
 
 use super::snapshot::Snapshot;
 use super::view::{Pane, View, run_id};
-use crate::nodes::{self, NodeNames};
+use crate::nodes::NodeNames;
 use crate::{colour, jobs, run_view, table, times};
 use api_model::dto::{JobView, NodeView, RunView};
 

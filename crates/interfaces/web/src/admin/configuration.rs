@@ -62,7 +62,7 @@ async fn selected(visit: &Visit) -> Result<Vec<ConfigView>, Problem> {
     let mut settings = visit.get(ListConfig {}).await?.items;
     settings.retain(|one| one.storable && section_of(one) == visit.query("section"));
     if settings.is_empty() {
-        return Err(Problem::not_found("section of the settings", visit.query("section")));
+        return Err(Problem::not_found("section of the settings", &visit.query("section")));
     }
     Ok(settings)
 }
