@@ -19,37 +19,96 @@ use state_machine::StoreConfig;
 
 use crate::backups::{BackupBucket, Keeper};
 use crate::config::stored::{self, MAIL_PASSWORD, Overrides, SECRETS};
-use crate::config::{Config, Mail};
+use crate::config::{Config, Mail, Storage};
 use crate::server::Error;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_VALUE_BYTES: usize = 16 * 1024;
 
-/// A configuration, and the clients that it describes.
+/// A configuration, and the clients that it describes. A client that cannot be built is None, because one with other
+/// settings might write to the wrong place.
 pub(crate) struct Effective {
     pub(crate) config: Config,
     pub(crate) mailer: Option<notify::Mailer>,
     pub(crate) bucket: Option<Bucket>,
     pub(crate) backup_bucket: Option<BackupBucket>,
+    /// Why clients are missing, by section. The empty section stands for all.
+    failures: Vec<(&'static str, Error)>,
 }
 
 impl Effective {
     /// Contacts no server.
-    pub(crate) fn new(file: &Config, overrides: &Overrides) -> Result<Self, Error> {
-        let config = if overrides.is_empty() { file.clone() } else { file.with_overrides(overrides)? };
-        let Mail { url, user, password_file, from } = config.mail.clone();
+    pub(crate) fn from_file(file: &Config) -> Result<Self, Error> {
+        let mut effective = Self::new(file, &Overrides::new(), &[]);
+        effective.failures.pop().map_or(Ok(effective), |(_, error)| Err(error))
+    }
+
+    /// `lost` names the stored secrets that cannot be opened.
+    fn new(file: &Config, overrides: &Overrides, lost: &[&'static str]) -> Self {
+        let mut own = Self {
+            config: file.clone(),
+            mailer: None,
+            bucket: None,
+            backup_bucket: None,
+            failures: Vec::new(),
+        };
+        if !overrides.is_empty() {
+            let Some(config) = own.keep("", file.with_overrides(overrides).map(Some).map_err(Error::from))
+            else {
+                return own;
+            };
+            own.config = config;
+        }
+        own.failures.extend(lost.iter().map(|&name| (section_of(name), Error::StoredSecret { name })));
+
+        let Mail { url, user, password_file, from } = own.config.mail.clone();
         let mail = notify::MailSettings { url, user, password_file, from };
         let password = overrides.get(MAIL_PASSWORD).map(stored::as_typed);
+        let mailer = (!mail.url.is_empty()).then(|| notify::Mailer::with_password(&mail, password));
+        own.mailer = own.keep("mail", mailer.transpose().map_err(Error::from));
 
-        let mailer =
-            (!mail.url.is_empty()).then(|| notify::Mailer::with_password(&mail, password)).transpose()?;
-        let storage = &config.storage;
+        let storage = &own.config.storage;
         let bucket =
             (!storage.bucket.is_empty()).then(|| Bucket::connect(&storage.bucket, &storage.options()));
-        let bucket = bucket.transpose().map_err(crate::wiring::Error::Bucket)?;
-        let backup_bucket = Keeper::bucket(&config).map_err(Error::BackupBucket)?;
-        Ok(Self { config, mailer, bucket, backup_bucket })
+        own.bucket = own
+            .keep("storage", bucket.transpose().map_err(|error| crate::wiring::Error::Bucket(error).into()));
+        own.backup_bucket = own.keep("backup", Keeper::bucket(&own.config).map_err(Error::BackupBucket));
+        own
     }
+
+    fn keep<T>(&mut self, section: &'static str, built: Result<Option<T>, Error>) -> Option<T> {
+        let built = built.map_err(|error| self.failures.push((section, error))).ok()?;
+        built.filter(|_| self.failures.iter().all(|(failed, _)| *failed != section))
+    }
+}
+
+fn section_of(name: &str) -> &str {
+    name.split('.').next().unwrap_or_default()
+}
+
+/// Lays the settings that a state has stored over a node's file.
+pub(crate) fn with_stored(file: &Config, state: &ClusterState, vault: &Vault) -> Effective {
+    let (overrides, lost) = open_stored(state, vault);
+    Effective::new(file, &overrides, &lost)
+}
+
+/// Also returns the names of the secrets that cannot be opened.
+fn open_stored(state: &ClusterState, vault: &Vault) -> (Overrides, Vec<&'static str>) {
+    let mut overrides = Overrides::new();
+    let mut lost = Vec::new();
+    for (name, stored) in state.stored_config.iter() {
+        let value = match stored {
+            StoredValue::Plain(value) => Ok(value.clone()),
+            StoredValue::Secret(sealed) => {
+                vault.open(CLUSTER_SCOPE, Purpose::Setting(name), &sealed.0).map(Value::Text)
+            }
+        };
+        match value {
+            Ok(value) => drop(overrides.insert(name.to_string(), value)),
+            Err(_) => lost.extend(SECRETS.into_iter().find(|secret| *secret == &**name)),
+        }
+    }
+    (overrides, lost)
 }
 
 pub(crate) struct LiveConfig {
@@ -63,14 +122,12 @@ pub(crate) struct LiveConfig {
 struct Cache {
     stored: Vec<(Arc<str>, StoredValue)>,
     effective: Arc<Effective>,
-    /// Set if `stored` could not be used. `effective` then has the settings from before.
-    has_failed: bool,
 }
 
 impl LiveConfig {
     pub(crate) fn new(file: Effective, store: Store, vault: Vault, tasks: TaskBoard) -> Arc<Self> {
         let file = Arc::new(file);
-        let cache = Cache { stored: Vec::new(), effective: Arc::clone(&file), has_failed: false };
+        let cache = Cache { stored: Vec::new(), effective: Arc::clone(&file) };
         Arc::new(Self { file, store, vault, tasks, cache: Mutex::new(cache) })
     }
 
@@ -94,23 +151,23 @@ impl LiveConfig {
         while read(&self.current().config) == read(&before.config) {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let mut cache = self.cache.lock();
-            if cache.has_failed {
+            if !cache.effective.failures.is_empty() {
                 self.rebuild(&mut cache, &self.store.state());
             }
         }
     }
 
     fn rebuild(&self, cache: &mut Cache, state: &ClusterState) {
-        let built = self.open_all(state, &[]).and_then(|overrides| self.build(&overrides));
-        self.tasks.record(Task::Settings, &built.as_ref().map_err(|problem| &problem.detail));
+        let effective = with_stored(&self.file.config, state, &self.vault);
+        self.tasks
+            .record(Task::Settings, &effective.failures.first().map_or(Ok(()), |(_, error)| Err(error)));
+        if effective.config != cache.effective.config {
+            self.log_ignored_values(&effective.config);
+        }
 
         cache.stored =
             Vec::from_iter(state.stored_config.iter().map(|(name, value)| (name.clone(), value.clone())));
-        cache.has_failed = built.is_err();
-        if let Ok(effective) = built {
-            self.log_ignored_values(&effective.config);
-            cache.effective = Arc::new(effective);
-        }
+        cache.effective = Arc::new(effective);
     }
 
     fn log_ignored_values(&self, effective: &Config) {
@@ -121,28 +178,6 @@ impl LiveConfig {
                 tracing::warn!(%name, "ignoring this setting of the node's file, because the cluster has stored it");
             }
         }
-    }
-
-    fn build(&self, overrides: &Overrides) -> Result<Effective, Problem> {
-        Effective::new(&self.file.config, overrides)
-            .map_err(|error| Problem::invalid("settings", error.to_string()))
-    }
-
-    /// Leaves out the `replaced` settings, so that a secret that is lost can be set again.
-    fn open_all(&self, state: &ClusterState, replaced: &[&String]) -> Result<Overrides, Problem> {
-        let mut overrides = Overrides::new();
-        for (name, stored) in state.stored_config.iter() {
-            let value = match stored {
-                _ if replaced.iter().any(|other| ***other == **name) => continue,
-                StoredValue::Plain(value) => value.clone(),
-                StoredValue::Secret(sealed) => {
-                    let opened = self.vault.open(CLUSTER_SCOPE, Purpose::Setting(name), &sealed.0);
-                    Value::Text(opened.map_err(|error| Problem::invalid(name, error.to_string()))?)
-                }
-            };
-            overrides.insert(name.to_string(), value);
-        }
-        Ok(overrides)
     }
 
     fn seal(&self, name: &str, text: &str) -> Result<StoredValue, Problem> {
@@ -158,10 +193,11 @@ impl NodeConfig for LiveConfig {
         let defaults = Config::default().shared_values();
         let file = &self.file.config;
         let mut values = self.current().config.shared_values();
-        for (name, value) in values
-            .iter_mut()
-            .filter(|(name, _)| !state.has_one_member() && !api::config::is_per_node_setting(name))
-        {
+        for (name, value) in values.iter_mut().filter(|(name, _)| {
+            !state.has_one_member()
+                && !api::config::is_per_node_setting(name)
+                && !follows_stored_time(state, name)
+        }) {
             value.clone_from(&state.settings.get(name).unwrap_or(value).clone());
         }
 
@@ -195,35 +231,58 @@ impl NodeConfig for LiveConfig {
     }
 
     fn prepare(&self, state: &ClusterState, changes: &ConfigChanges) -> Result<StoreConfig, Problem> {
-        let before = self.current().config.shared_values();
-        let named = Vec::from_iter(changes.set.keys().chain(&changes.unset));
-        let mut overrides = self.open_all(state, &named)?;
-        for (name, text) in &changes.set {
-            overrides.insert(name.clone(), parse(&before, name, text)?);
+        let before = self.current();
+        let current = before.config.shared_values();
+        let (mut overrides, mut lost) = open_stored(state, &self.vault);
+        for name in &changes.unset {
+            if !state.stored_config.contains(&name.as_str().into()) {
+                return Err(Problem::not_found("stored setting", name));
+            }
+            overrides.remove(name);
         }
-        if let Some(name) =
-            changes.unset.iter().find(|name| !state.stored_config.contains(&name.as_str().into()))
-        {
-            return Err(Problem::not_found("stored setting", name));
+        for (name, text) in &changes.set {
+            overrides.insert(name.clone(), parse(&current, name, text)?);
         }
 
-        let after = self.build(&overrides)?.config.shared_values();
-        check_bucket(state, &before, &after, changes)?;
+        // A fault in one section must not block the repair of another.
+        let named = || changes.set.keys().chain(&changes.unset);
+        lost.retain(|secret| named().all(|name| name != secret));
+        let is_named = |section: &str| section.is_empty() || named().any(|name| section_of(name) == section);
+        let after = Effective::new(&self.file.config, &overrides, &lost);
+        if let Some((_, error)) = after.failures.iter().find(|(section, _)| is_named(section)) {
+            return Err(Problem::invalid("settings", error.to_string()));
+        }
+        if is_named("mail")
+            && overrides.contains_key("mail.user")
+            && !after.config.mail.user.is_empty()
+            && !overrides.contains_key(MAIL_PASSWORD)
+        {
+            return Err(Problem::invalid(
+                MAIL_PASSWORD,
+                "store it with mail.user, because other nodes may lack this node's file",
+            ));
+        }
+        if !changes.bucket_is_copied {
+            check_bucket(state, &before, &after)?;
+        }
 
         let mut all = Vec::from_iter(changes.unset.iter().map(|name| (name.as_str().into(), None)));
-        for name in SECRETS.into_iter().filter(|name| changes.set.contains_key(*name)) {
-            all.push((name.into(), Some(self.seal(name, &stored::as_typed(&overrides[name]))?)));
+        let values = after.config.shared_values();
+        for name in changes.set.keys() {
+            let stored = match values.get(name.as_str()) {
+                Some(value) => StoredValue::Plain(value.clone()),
+                None => self.seal(name, &stored::as_typed(&overrides[name]))?,
+            };
+            all.push((name.as_str().into(), Some(stored)));
         }
-        // The defaults of some settings follow from another, such as the days of logs from the hours of runs.
-        let follows = |name: &Arc<str>| {
-            before.get(name) != after.get(name)
-                && !changes.set.is_empty()
-                && !named.iter().any(|own| ***own == **name)
-        };
-        let plain = after.iter().filter(|(name, _)| changes.set.contains_key(&***name) || follows(name));
-        all.extend(plain.map(|(name, value)| (name.clone(), Some(StoredValue::Plain(value.clone())))));
         Ok(StoreConfig { changes: all })
     }
+}
+
+/// The default days of logs and artifacts follow from the hours of runs.
+fn follows_stored_time(state: &ClusterState, name: &str) -> bool {
+    use domain::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS};
+    [LOG_DAYS.name, ARTIFACT_DAYS.name].contains(&name) && state.stored_setting(&RETENTION_HOURS).is_some()
 }
 
 fn parse(current: &Values, name: &str, text: &str) -> Result<Value, Problem> {
@@ -243,19 +302,21 @@ fn parse(current: &Values, name: &str, text: &str) -> Result<Value, Problem> {
 }
 
 /// The nodes keep no copy of what they have moved to a bucket.
-fn check_bucket(
-    state: &ClusterState,
-    before: &Values,
-    after: &Values,
-    changes: &ConfigChanges,
-) -> Result<(), Problem> {
-    let name = domain::settings::BUCKET.name;
-    let is_used = || state.copies.iter().any(|(_, copies)| copies.places.contains(&CopyLocation::Bucket));
-    if before.get(name) == after.get(name) || changes.bucket_is_copied || !is_used() {
-        return Ok(());
+fn check_bucket(state: &ClusterState, before: &Effective, after: &Effective) -> Result<(), Problem> {
+    let [old, new] = [before, after].map(|one| &one.config.storage);
+    let server = |storage: &Storage| {
+        let mut options = storage.options();
+        options.retain(|option, _| option.ends_with("endpoint") || option.ends_with("account_name"));
+        Vec::from_iter(options.into_values())
+    };
+    // Options that cannot be opened cannot be compared.
+    let has_moved = old.bucket.trim_end_matches('/') != new.bucket.trim_end_matches('/')
+        || before.bucket.is_some() && server(old) != server(new);
+
+    if has_moved && state.copies.iter().any(|(_, copies)| copies.places.contains(&CopyLocation::Bucket)) {
+        let why = "the bucket has the only copies of some logs or artifacts; keep its name and its endpoint, or copy its \
+                   objects to the new one and add --bucket-is-copied";
+        return Err(Problem::invalid(domain::settings::BUCKET.name, why));
     }
-    Err(Problem::invalid(
-        name,
-        "the bucket has the only copies of some logs or artifacts; copy its objects to the new one, then add --bucket-is-copied",
-    ))
+    Ok(())
 }

@@ -118,6 +118,16 @@ lose_peer() {
     wait_for "the return of n$1" survives_a_loss
 }
 
+# A frozen peer takes connections and never answers, like a machine without power.
+freeze_peer() {
+    kill -STOP "${PROCESSES[$1]}"
+    for _ in 1 2 3; do
+        push_and_time "n$1 is frozen"
+    done
+    kill -CONT "${PROCESSES[$1]}"
+    wait_for "the return of n$1" survives_a_loss
+}
+
 has_two_webhooks() { api GET repos/acme/web/hooks | jq -e 'length == 2 and all(.config.url | contains("127.0.0.11") | not)'; }
 
 remove_first_peer() {
@@ -137,6 +147,7 @@ drill() {
     set_up
     grow
     for peer in "${PEERS[@]}"; do lose_peer "$peer"; done
+    for peer in "${PEERS[@]}"; do freeze_peer "$peer"; done
     remove_first_peer
     say "each of $PUSHES pushes has one run, and people could sign in on every peer"
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use client::host::RestoreArgs;
-use cluster_state::{ClusterState, Retention};
+use cluster_state::ClusterState;
 use domain::settings::{BUCKET, LOG_DAYS, RETENTION_HOURS, Value};
 use domain::{Digest, NodeId};
 use job_context::job_secrets::stored_secrets;
@@ -128,7 +128,11 @@ impl RestorePlan {
         let complete = survivors.blobs.clone();
         let data = &config.node.data_dir;
         survivors.add_disk(state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-        let unlisted_bucket = list_bucket(state, config).await.map(|found| survivors.in_bucket = found).err();
+        let unlisted_bucket =
+            list_bucket(state, &crate::live_config::with_stored(config, state, vault).config)
+                .await
+                .map(|found| survivors.in_bucket = found)
+                .err();
         let at = api::now();
         let run_number_gaps = match choices.run_number_gap {
             Some(gap) => RunNumberGaps::fixed(gap.into()),
@@ -262,7 +266,7 @@ async fn list_bucket(
 /// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
 /// immediately, so it would delete restored runs on its first start.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
-    let own = Retention::fill_in(config.shared_settings());
+    let own = crate::live_config::with_stored(config, state, &Vault::default()).config.shared_values();
     // No log has outlived its run, even if the old cluster's time for logs is longer.
     let old_run_days = match state.settings.get(&RETENTION_HOURS.name.into()) {
         Some(Value::Number(hours)) => hours.div_ceil(24),
@@ -282,7 +286,7 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
 
 /// Lists the settings that the old cluster had agreed on, and for which this node has other values.
 fn other_settings(state: &ClusterState, config: &Config) -> Vec<String> {
-    let own = Retention::fill_in(config.shared_settings());
+    let own = crate::live_config::with_stored(config, state, &Vault::default()).config.shared_values();
     let others = state.settings.iter().filter(|(name, old)| own.get(*name).is_some_and(|own| own != *old));
     others.map(|(name, old)| format!("{name} = {old}")).collect()
 }

@@ -14,7 +14,7 @@ pub struct Mail {
     pub url: String,
     /// User name for the mail server. Leave it empty if the server needs no authentication.
     pub user: String,
-    /// File with the password for `user`.
+    /// File with the password for `user`. `troupe cluster set` takes the password itself, as `mail.password`.
     pub password_file: PathBuf,
     /// Sender of the messages, such as `Troupe <ci@example.com>`.
     pub from: String,

@@ -36,6 +36,8 @@ pub enum Error {
     HttpsIncomplete,
     #[error("set cluster.ca_key and secrets.key_file, because cluster.manages_keys needs both")]
     ManagedKeysMissing,
+    #[error("cannot open the stored {name} with this node's keys; add its key, or set it again")]
+    StoredSecret { name: &'static str },
     #[error("cannot use backup.bucket with backup.bucket_options: {0}")]
     BackupBucket(#[source] replication::buckets::InvalidBucket),
     #[error("cannot export traces: {0}")]

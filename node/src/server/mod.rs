@@ -96,7 +96,7 @@ impl Server {
             renewal.renew_if_due().await;
         }
         let vault = load_vault(config)?;
-        let from_file = Effective::new(config, &Default::default())?;
+        let from_file = Effective::from_file(config)?;
         let trace_destination = TraceDestination::from_config(config)?;
         // Set up fault injection for tests. This must happen before the store applies any entry.
         actors::plant_faults();
@@ -346,7 +346,7 @@ pub(crate) fn check_files(config: &Config) -> Result<(), Error> {
     process::load_https_certificate(config)?;
     load_vault(config)?;
     load_signer(config)?;
-    Effective::new(config, &Default::default())?;
+    Effective::from_file(config)?;
     wiring::github_app(&config.github_app)?;
     config.traces.resolve()?;
     Ok(())

@@ -15,6 +15,8 @@ pub struct OAuthApplication {
     id: u64,
     name: String,
     client_id: String,
+    #[serde(default)]
+    skip_secondary_authorization: bool,
     pub redirect_uris: Vec<String>,
 }
 
@@ -102,7 +104,8 @@ impl ForgeApi<'_> {
         }
         let purpose = "change the OAuth application";
         let request = self.platform()?.oauth_application(APPLICATION_NAME, redirect_urls);
-        let (list, body) = request.ok_or_else(|| Error::Invalid(format!("cannot {purpose}")))?;
+        let (list, mut body) = request.ok_or_else(|| Error::Invalid(format!("cannot {purpose}")))?;
+        body["skip_secondary_authorization"] = application.skip_secondary_authorization.into();
 
         let path = format!("{list}/{}", application.id);
         let changed: Changed =

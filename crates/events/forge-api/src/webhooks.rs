@@ -59,19 +59,27 @@ impl ForgeApi<'_> {
         let mut surplus = self.pages(&purpose, &list).all::<Hook>().await?;
         surplus.retain(|hook| hook.url().is_some_and(&is_own));
 
+        // A forge may refuse the address of one peer. That must neither stop the others, nor let their webhooks pile up.
+        let mut result = Ok(());
         for webhook in wanted {
             let found = surplus.iter().position(|hook| hook.url() == Some(webhook.url));
             if let Some(index) = found.filter(|_| existing == ExistingWebhooks::Keep) {
                 surplus.remove(index);
-            } else if let Some(body) = self.platform()?.new_webhook(webhook) {
-                self.send(Call::post(&format!("create a webhook for {full_name}"), &list, &body)).await?;
+            } else if let Some(body) = self.platform()?.new_webhook(webhook)
+                && let Err(error) =
+                    self.send(Call::post(&format!("create a webhook for {full_name}"), &list, &body)).await
+            {
+                surplus.retain(|hook| hook.url() != Some(webhook.url));
+                result = Err(error);
             }
         }
 
+        // After a failure, an old address may be the only one that the forge has.
+        surplus.retain(|hook| result.is_ok() || wanted.iter().any(|webhook| hook.url() == Some(webhook.url)));
         for hook in surplus {
             if_found(self.send(Call::delete(&purpose, &format!("{list}/{}", hook.id))).await)?;
         }
-        Ok(())
+        result
     }
 
     pub async fn webhook_urls(&self, full_name: &str) -> Result<Vec<String>, Error> {

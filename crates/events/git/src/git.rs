@@ -92,11 +92,14 @@ impl<'a> Git<'a> {
         Box::pin(server.run(command, |patience| self.begins_answer(remote, patience))).await
     }
 
-    /// Asks the server for its refs, and stops at git's trace of the first packet. A refusal is an answer too.
+    /// Asks the server for its refs, and stops at git's trace of the first packets. A refusal is an answer too.
     async fn begins_answer(&self, remote: &Remote, patience: Duration) -> bool {
         let mut command = self.command(&["ls-remote", "--end-of-options", &remote.url]);
         command.env("GIT_TRACE_PACKET", "/dev/stdout");
-        tokio::time::timeout(patience, run_until_limit(&mut command, "ls-remote", 1)).await.is_ok()
+
+        // Over `git://`, the trace begins with git's own request, which is shorter than this.
+        let bytes = 256 + remote.url.len() as u64;
+        tokio::time::timeout(patience, run_until_limit(&mut command, "ls-remote", bytes)).await.is_ok()
     }
 
     /// Runs a git command that uses exit code 1 to mean "no". Returns whether it exited with 0, and its

@@ -62,10 +62,11 @@ impl Server {
         command: impl Future<Output = Result<T, crate::Error>>,
         probe: impl Fn(Duration) -> P,
     ) -> Result<T, crate::Error> {
+        let began = Instant::now();
         if self.admit() {
             tokio::select! {
                 ended = command => {
-                    self.record.lock().is_silent = false;
+                    self.record_answer(began.elapsed());
                     return ended;
                 }
                 () = self.until_silent(probe) => {}
@@ -115,6 +116,14 @@ impl Server {
         let running = Arc::new(());
         record.probe = Arc::downgrade(&running);
         Some((running, record.patience))
+    }
+
+    fn record_answer(&self, after: Duration) {
+        let mut record = self.record.lock();
+        record.is_silent = false;
+        if after < FIRST_PATIENCE {
+            record.patience = FIRST_PATIENCE;
+        }
     }
 
     fn record_probe(&self, has_answered: bool) {

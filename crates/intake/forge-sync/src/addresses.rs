@@ -24,12 +24,13 @@ pub fn callback_url(sign_in_url: &str, connection: &str) -> String {
 }
 
 impl Connector {
-    /// `allowed` has the URLs that the application is known to allow. Without a load balancer, prefers this node, and
-    /// then another peer that runs.
+    /// `allowed` has the URLs that the application is known to allow. Prefers a load balancer, then this node, and then
+    /// another peer that runs.
     pub(crate) fn choose_sign_in_url(&self, allowed: &[String]) -> String {
         let state = self.state();
         let base_url = self.base_url();
-        if allowed.is_empty() || state.peer_at(&base_url).is_none() {
+        let has_load_balancer = state.peer_at(&base_url).is_none();
+        if allowed.is_empty() || has_load_balancer && allowed.contains(&base_url) {
             return base_url;
         }
 
@@ -38,7 +39,7 @@ impl Connector {
             state.peer_at(url).and_then(|id| state.nodes.get(&id)).is_some_and(|node| !node.lost)
         };
         let found = allowed.iter().find(is_own).or_else(|| allowed.iter().find(runs));
-        found.map_or(self.own_url(), String::as_str).to_owned()
+        found.cloned().unwrap_or_else(|| if has_load_balancer { base_url } else { self.own_url().to_owned() })
     }
 
     /// Returns the peers that the leader cannot reach.
@@ -83,8 +84,12 @@ pub(crate) struct AddressKeeper {
     /// The addresses for which the fields below hold.
     entrances: Vec<String>,
     is_application_done: bool,
+    /// Set from a change of the application until a sign-in works. A second change would not help either.
+    has_changed_in_vain: bool,
     /// The peers that were absent when the App's webhook was last looked at.
     app_checked_with: Option<BTreeSet<NodeId>>,
+    /// The webhooks that `done_repos` have.
+    targets: Vec<String>,
     done_repos: HashSet<RepoId>,
     /// These repositories are tried again after [`Self::retry`].
     failed_repos: BTreeMap<RepoId, String>,
@@ -97,6 +102,8 @@ impl AddressKeeper {
             version,
             entrances: Vec::new(),
             is_application_done: false,
+            has_changed_in_vain: false,
+            targets: Vec::new(),
             app_checked_with: None,
             done_repos: HashSet::new(),
             failed_repos: BTreeMap::new(),
@@ -114,6 +121,11 @@ impl AddressKeeper {
         if entrances != self.entrances {
             *self = Self { entrances, ..Self::new(self.version) };
         }
+        let targets = connector.webhook_targets();
+        if targets != self.targets {
+            self.targets = targets;
+            self.done_repos.clear();
+        }
 
         if self.failure.is_none()
             && let Err(error) = self.try_step(connector, name, absent).await
@@ -130,7 +142,8 @@ impl AddressKeeper {
     pub(crate) fn retry(&mut self, has_sign_in_failed: bool) {
         self.failure = None;
         self.failed_repos.clear();
-        self.is_application_done &= !has_sign_in_failed;
+        self.has_changed_in_vain &= has_sign_in_failed;
+        self.is_application_done &= !has_sign_in_failed || self.has_changed_in_vain;
     }
 
     async fn try_step(
@@ -156,7 +169,7 @@ impl AddressKeeper {
         Ok(())
     }
 
-    async fn follow_with_application(&self, server: &Server) -> Result<(), Error> {
+    async fn follow_with_application(&mut self, server: &Server) -> Result<(), Error> {
         let Some(application) = server.own_application().await? else { return Ok(()) };
         let callbacks = Vec::from_iter(self.entrances.iter().map(|url| callback_url(url, &server.name)));
         let works = application.redirect_uris == callbacks
@@ -179,12 +192,14 @@ impl AddressKeeper {
             tracing::info!(connection = %server.name, ?callbacks, "changed the redirect URLs of the application");
         }
         self.record(server, AddressChange::Application { sign_in_urls: self.entrances.clone(), secrets })
-            .await
+            .await?;
+        self.has_changed_in_vain = !works;
+        Ok(())
     }
 
     async fn follow_with_webhooks(&mut self, server: &Server) -> Result<(), Error> {
         let state = server.connector.state();
-        let wanted = server.webhook_targets();
+        let wanted = self.targets.clone();
         let Some(mut recorded) = unless_current(&state, server, &wanted) else { return Ok(()) };
 
         // If the addresses change again, the next leader must know which webhooks may be there.
@@ -244,7 +259,7 @@ impl AddressKeeper {
                 .strip_suffix(&server.app_webhook_path())
                 .is_some_and(|target| server.is_own_target(target));
         if let Some(first) = wanted.first().filter(|_| is_own && !wanted.contains(&url)) {
-            app.move_webhook(first).await?;
+            app.move_webhook(first, &server.secrets.webhook_secret).await?;
             tracing::info!(connection = %server.name, url = first, "moved the webhook of the App");
         }
 

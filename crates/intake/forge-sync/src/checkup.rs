@@ -236,7 +236,7 @@ impl Server {
         }
         let Some(id) = id else { return warning("not tried, because the repository is not enabled") };
         let found = self.api(&self.secrets.token)?.webhook_urls(&repo.full_name).await?;
-        let targets = self.webhook_targets();
+        let targets = self.connector.webhook_targets();
         if let Some(url) =
             targets.iter().map(|target| self.webhook_url(target, id)).find(|url| !found.contains(url))
         {

@@ -187,7 +187,8 @@ impl Watcher {
         Instant::now() < self.doubt_until
     }
 
-    /// Looks at the forge at once when a peer leaves or returns, unless the webhooks reach another peer anyway.
+    /// Looks at the forge at once when a peer leaves or returns, unless no webhook goes to it. A silent
+    /// peer also delays the webhooks to the others.
     fn notice_absences(&mut self) {
         let state = self.connector.state();
         let absent = self.connector.absent_peers(&(self.linked_peers)());
@@ -197,7 +198,8 @@ impl Watcher {
         };
         let is_app = self.is_app(&state);
         let webhooks = state.connections.get(&self.name).map(|connection| &connection.webhooks.current);
-        let is_covered = !is_app && webhooks.is_some_and(|urls| urls.iter().any(is_present));
+        let is_covered =
+            !is_app && webhooks.is_some_and(|urls| !urls.is_empty() && urls.iter().all(is_present));
 
         if !is_covered && (has_changed || !absent.is_empty()) {
             self.doubt_until = Instant::now() + self.pace.round();

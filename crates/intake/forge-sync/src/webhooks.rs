@@ -4,20 +4,31 @@ use domain::{ContactKind, RepoId, is_same_address};
 use forge::Forge;
 use forge_api::{ExistingWebhooks, NewWebhook};
 
-use crate::{Error, Server};
+use crate::{Connector, Error, Server};
 
 /// So many webhooks outlive the loss of any minority of the voters, of whom there are at most seven.
 const MAX_WEBHOOKS: usize = 4;
 const HOOKS_PATH: &str = "/v1/hooks/";
 
-impl Server {
-    /// Returns the cluster's URLs to which each repository sends its events. The state recognises the copies.
+impl Connector {
+    /// Returns the cluster's URLs to which each repository sends its events. The state recognises the copies. Lost peers
+    /// get none, because Gitea sends one webhook at a time, and waits five seconds for a silent server.
     pub(crate) fn webhook_targets(&self) -> Vec<String> {
-        let mut targets = self.connector.entrances();
+        let state = self.state();
+        let is_lost = |url: &String| {
+            state.peer_at(url).and_then(|id| state.nodes.get(&id)).is_some_and(|node| node.lost)
+        };
+
+        let mut targets = self.entrances();
+        if !targets.iter().all(is_lost) {
+            targets.retain(|url| !is_lost(url));
+        }
         targets.truncate(MAX_WEBHOOKS);
         targets
     }
+}
 
+impl Server {
     /// The URL has the repository's id, so it survives a rename.
     pub(crate) fn webhook_url(&self, target: &str, id: RepoId) -> String {
         // A webhook that carries its secret needs HTTPS, even with the cluster's own certificate.
@@ -39,7 +50,7 @@ impl Server {
 
     /// Replaces all webhooks of the cluster in a repository, also those from when it had another id here.
     pub(crate) async fn create_webhooks(&self, id: RepoId, name: &str) -> Result<(), Error> {
-        self.put_webhooks(id, name, &self.webhook_targets(), ExistingWebhooks::Replace).await?;
+        self.put_webhooks(id, name, &self.connector.webhook_targets(), ExistingWebhooks::Replace).await?;
         if !self.is_app() && self.has_failed_to_create_webhook(id) {
             self.connector.report_contact(id, ContactKind::Webhook, None).await;
         }

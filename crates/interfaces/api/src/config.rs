@@ -216,6 +216,7 @@ impl Queue {
 /// check only compares the values.
 #[must_use]
 pub fn is_per_node_setting(name: &str) -> bool {
-    name == settings::BUCKET.name
+    [settings::BUCKET.name, settings::BACKUP_BUCKET.name, settings::BACKUP_INTERVAL_SECONDS.name]
+        .contains(&name)
         || ["leases.", "mail.", "pools.", "raft."].iter().any(|section| name.starts_with(section))
 }

@@ -71,7 +71,8 @@ impl Retention {
     /// Returns the stored times, or else the longest that this node or any other asks for.
     #[must_use]
     pub fn longest_in(self, state: &ClusterState) -> Self {
-        let own = self.with_defaults();
+        let run_hours = state.stored_setting(&RETENTION_HOURS).unwrap_or(self.run_hours);
+        let own = Self { run_hours, ..self }.with_defaults();
         Self {
             run_hours: state.safe_setting(&RETENTION_HOURS, own.run_hours),
             log_days: state.safe_setting(&LOG_DAYS, own.log_days),
@@ -94,7 +95,16 @@ impl Retention {
 
 impl ClusterState {
     fn adopted_retention(&self) -> Retention {
-        Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?))
+        let mut adopted =
+            Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?));
+
+        // The nodes announce the default that goes with their files, and not with a stored time for runs.
+        let is_default = self.stored_setting(&ARTIFACT_DAYS).is_none()
+            && adopted.artifact_days == Retention::DEFAULT.artifact_days;
+        if is_default && self.stored_setting(&RETENTION_HOURS).is_some() {
+            adopted.artifact_days = Retention::WITH_RUN;
+        }
+        adopted
     }
 
     /// Returns for how many days an artifact is kept that names no time. None keeps it as long as its run.

@@ -31,7 +31,11 @@ pub fn suggest(file: &mut ConfigFile, state: &ClusterState, source: Option<&Sour
     for (name, value) in state.settings.iter().filter(|(name, value)| announced.get(*name) != Some(*value)) {
         let is_portable =
             !name.starts_with("mail.") && !name.starts_with("pools.") && !name.ends_with(".bucket");
-        if is_portable && let Some(value) = setting(&defaults, name).and_then(|like| to_toml(value, like)) {
+        let is_stored = state.stored_config.contains(name);
+        if is_portable
+            && !is_stored
+            && let Some(value) = setting(&defaults, name).and_then(|like| to_toml(value, like))
+        {
             file.suggest(name, value);
         }
     }

@@ -131,8 +131,8 @@ impl App {
         })
     }
 
-    pub async fn move_webhook(&self, url: &str) -> Result<(), Error> {
-        let body = json!({ "url": url });
+    pub async fn move_webhook(&self, url: &str, secret: &str) -> Result<(), Error> {
+        let body = json!({ "url": url, "content_type": "json", "secret": secret });
         let call = Call::post("change the webhook of the GitHub App", "/app/hook/config", &body);
         self.api(&self.jwt()?).send(Call { method: "PATCH", ..call }).await.map(drop)
     }

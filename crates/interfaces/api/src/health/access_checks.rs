@@ -10,8 +10,14 @@ use super::assessment::{Facts, Finding, join_names};
 pub(super) fn access(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let public_url = state.agreed_setting(&PUBLIC_URL).filter(|url| !url.is_empty());
-    let has_load_balancer = public_url.is_some_and(|url| state.peer_at(&url).is_none());
-    if has_load_balancer || facts.tolerated_failures() == 0 || !state.release.has(Capability::PeerUrls) {
+    if let Some(url) = public_url.filter(|url| state.peer_at(url).is_none()) {
+        return state
+            .connections
+            .iter()
+            .filter_map(|(name, one)| unknown_public_url(name, one, &url))
+            .collect();
+    }
+    if facts.tolerated_failures() == 0 || !state.release.has(Capability::PeerUrls) {
         return Vec::new();
     }
 
@@ -38,14 +44,26 @@ fn sign_in(facts: &Facts, name: &str, connection: &Connection) -> Option<Finding
         peers => format!("sign-in with {name} depends on {}", join_names(peers)),
     };
 
-    let urls = facts.state.peer_urls();
+    Some(Finding::new(Notice, problem, advise_urls(name, &facts.state.peer_urls())))
+}
+
+fn unknown_public_url(name: &str, connection: &Connection, url: &str) -> Option<Finding> {
+    let allowed = &connection.settings.sign_in_urls;
+    if allowed.is_empty() || allowed.iter().any(|known| known == url) {
+        return None;
+    }
+
+    let problem = format!("sign-in with {name} is not known to work at {url}");
+    Some(Finding::new(Notice, problem, advise_urls(name, &[url.to_owned()])))
+}
+
+fn advise_urls(name: &str, urls: &[String]) -> String {
     let callbacks = Vec::from_iter(urls.iter().map(|url| forge_sync::callback_url(url, name)));
-    let advice = format!(
+    format!(
         "allow the redirect URLs {} in its application, then run `troupe connection add {name} --sign-in-url {}`",
         callbacks.join(", "),
         urls.join(" --sign-in-url ")
-    );
-    Some(Finding::new(Notice, problem, advice))
+    )
 }
 
 /// The leader fetches the webhooks that an App has missed, and moves them to another peer.

@@ -28,12 +28,17 @@ fn last_fetched_at(facts: &Facts) -> Option<Timestamp> {
     facts.state.last_backup.get(&()).copied()
 }
 
-/// Returns the longest interval of any peer, or `None` if no peer has a schedule.
+/// Returns the stored interval or the longest of any peer, or `None` if no peer has a schedule.
 fn interval_millis(facts: &Facts) -> Option<u64> {
     let announced = facts.state.announced_settings.iter();
     let seconds =
         announced.filter_map(|(_, values)| u64::from_value(values.get(BACKUP_INTERVAL_SECONDS.name)?));
-    seconds.max().filter(|seconds| *seconds > 0).map(|seconds| seconds.saturating_mul(1000))
+    facts
+        .state
+        .stored_setting(&BACKUP_INTERVAL_SECONDS)
+        .or(seconds.max())
+        .filter(|seconds| *seconds > 0)
+        .map(|seconds| seconds.saturating_mul(1000))
 }
 
 pub(super) fn age(facts: &Facts) -> Vec<Finding> {

@@ -115,8 +115,9 @@ pub(crate) async fn prepare(
     if !server.settings.client_id.is_empty()
         && let Err(error) = server.provider().check().await
     {
-        // The leader mends an application of Troupe's own.
-        if server.own_application().await.or_problem()?.is_none() {
+        // The leader gives an application of Troupe's own the new addresses.
+        let wanted = callback_urls(api, server.settings.kind, name);
+        if server.own_application().await.or_problem()?.is_none_or(|own| own.redirect_uris == wanted) {
             return Err(error).or_problem();
         }
     }

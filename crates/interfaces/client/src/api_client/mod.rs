@@ -180,7 +180,11 @@ impl Client {
         else {
             return;
         };
-        let Ok(urls) = base_urls(&Vec::from_iter(header.split(' ').map(str::to_owned)), None) else { return };
+        let Ok(mut urls) = base_urls(&Vec::from_iter(header.split(' ').map(str::to_owned)), None) else {
+            return;
+        };
+        // A peer's loopback is another than this machine's.
+        urls.retain(|url| is_loopback(self.addr()) || !is_loopback(url));
 
         let mut known = self.cluster_urls.lock().unwrap_or_else(PoisonError::into_inner);
         if *known != urls && self.is_saved {

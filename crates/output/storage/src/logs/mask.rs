@@ -28,6 +28,8 @@ struct Node {
     /// Length of the longest pattern that ends here, or 0.
     match_len: u32,
     byte: u8,
+    /// Whether [`IDENTITY_TOKEN_START`] is a secret, and ends here.
+    starts_token: bool,
 }
 
 /// An automaton that finds secrets and their encoded forms. It is rebuilt whenever a secret is added.
@@ -38,8 +40,6 @@ pub(super) struct Mask {
     nodes: Arc<Vec<Node>>,
     /// Children of the root, by byte.
     root_children: Arc<[u32; 256]>,
-    /// The node at the end of [`IDENTITY_TOKEN_START`], if that is a secret.
-    token_start: u32,
 }
 
 /// A stream's position in the automaton: how much of a secret its latest bytes match.
@@ -52,13 +52,20 @@ pub(super) struct State {
 
 impl Default for Mask {
     fn default() -> Self {
-        let root = Node { fail: 0, child: NONE, sibling: NONE, depth: 0, match_len: 0, byte: 0 };
+        let root = Node {
+            fail: 0,
+            child: NONE,
+            sibling: NONE,
+            depth: 0,
+            match_len: 0,
+            byte: 0,
+            starts_token: false,
+        };
         Self {
             patterns: BTreeSet::new(),
             bytes: 0,
             nodes: Arc::new(vec![root]),
             root_children: Arc::new([NONE; 256]),
-            token_start: NONE,
         }
     }
 }
@@ -152,9 +159,7 @@ impl Mask {
                 };
             }
             nodes[at as usize].match_len = pattern.len() as u32;
-            if pattern == IDENTITY_TOKEN_START.as_bytes() {
-                self.token_start = at;
-            }
+            nodes[at as usize].starts_token = pattern == IDENTITY_TOKEN_START.as_bytes();
         }
         // Process nodes by depth, so that the target of a `fail` link is always complete.
         let mut queue: std::collections::VecDeque<u32> =
@@ -164,10 +169,11 @@ impl Mask {
             while next != NONE {
                 let byte = nodes[next as usize].byte;
                 let fail = step(&nodes, &first, nodes[at as usize].fail, byte);
-                let found = nodes[fail as usize].match_len;
+                let suffix = nodes[fail as usize];
                 let node = &mut nodes[next as usize];
                 node.fail = fail;
-                node.match_len = node.match_len.max(found);
+                node.match_len = node.match_len.max(suffix.match_len);
+                node.starts_token |= suffix.starts_token;
                 queue.push_back(next);
                 next = node.sibling;
             }
@@ -182,7 +188,7 @@ impl Mask {
         if state.token_len > 0 {
             let goes_on = byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
             state.token_len = if goes_on { (state.token_len + 1) % MAX_TOKEN_BYTES } else { 0 };
-        } else if state.node == self.token_start {
+        } else if self.nodes[state.node as usize].starts_token {
             state.token_len = IDENTITY_TOKEN_START.len() as u32;
         }
 
@@ -215,7 +221,15 @@ fn push(nodes: &mut Vec<Node>, first: &mut [u32; 256], at: u32, byte: u8) -> u32
     let new = nodes.len() as u32;
     let parent = nodes[at as usize];
     let sibling = if at == 0 { NONE } else { parent.child };
-    nodes.push(Node { fail: 0, child: NONE, sibling, depth: parent.depth + 1, match_len: 0, byte });
+    nodes.push(Node {
+        fail: 0,
+        child: NONE,
+        sibling,
+        depth: parent.depth + 1,
+        match_len: 0,
+        byte,
+        starts_token: false,
+    });
     if at == 0 {
         first[usize::from(byte)] = new;
     } else {
@@ -265,7 +279,8 @@ mod tests {
     fn identity_token_is_masked_to_its_end() {
         let token = format!("{}.e30.c2ln-_", STANDARD_NO_PAD.encode(r#"{"alg":"RS256","typ":"JWT"}"#));
         let line = format!("T={token} next");
-        let found = ends(&known(&[IDENTITY_TOKEN_START]), line.as_bytes());
+        let found =
+            ends(&known(&[IDENTITY_TOKEN_START, &format!("T={IDENTITY_TOKEN_START}other")]), line.as_bytes());
         assert_eq!(found.last(), Some(&(token.len() + 1, token.len())));
     }
 

@@ -37,7 +37,7 @@ impl Writer<'_> {
             self.report_missing(
                 key,
                 "mail",
-                "this node has no mail server; set mail.url and mail.from on all nodes",
+                "this node has no mail server; set mail.url and mail.from with `troupe cluster set`",
             );
             None
         } else {
