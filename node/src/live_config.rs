@@ -293,6 +293,13 @@ fn parse(current: &Values, name: &str, text: &str) -> Result<Value, Problem> {
         return Ok(Value::Text(common::text::trim_secret(text).to_owned()));
     }
 
+    if name == domain::settings::ACTION_SOURCE.name && text.contains('@') {
+        return Err(Problem::invalid(
+            name,
+            "it has a login, which workers could read; set it in each peer's file",
+        ));
+    }
+
     let why = "the cluster cannot store it; correct the name, or set it in each node's file. `troupe cluster config` lists the names";
     let known = current
         .get(name)

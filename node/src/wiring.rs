@@ -168,7 +168,10 @@ pub(crate) async fn start(
             Backend::Driver(DriverOptions { driver, reuses_machines: config.driver.reuses_machines })
         }
         (None, config::Executor::Docker) => {
-            let engine = DockerEngine::connect_with(node, init.path(), docker_options(config, &data))?;
+            let replica = Arc::clone(&replica);
+            let stored_mirrors = Live::new(move || replica.view().stored_mirrors());
+            let options = containers::DockerOptions { stored_mirrors, ..docker_options(config, &data) };
+            let engine = DockerEngine::connect_with(node, init.path(), options)?;
             Backend::Engine(Arc::new(engine))
         }
         (None, config::Executor::Fake) => Backend::Engine(Arc::new(FakeEngine::new(init.path()))),

@@ -152,6 +152,7 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
     for (words, cause) in [
         ("cluster unset storage.bucket", "only copies"),
         ("cluster set queue.log_days=many", "whole number"),
+        ("cluster set runner.mirrors=hub.example.com", "REGISTRY=MIRROR"),
         ("cluster set backup.keep=0", "1 to 1000"),
         ("cluster set raft.election_ms=900", "each node's file"),
         ("cluster set mail.url=mail.example.com", "smtps://"),
@@ -159,6 +160,11 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
         let refused = team.cli(words).await;
         assert!(refused.code != 0 && refused.stderr.contains(cause), "{words}: {}", refused.text());
     }
+
+    team.set("cluster set runner.mirrors=docker.io=127.0.0.1:1/hub").await;
+    assert_eq!(team.node.store().state().stored_mirrors()["docker.io"], "127.0.0.1:1/hub");
+    team.set("cluster unset runner.mirrors").await;
+    assert!(team.node.store().state().stored_mirrors().is_empty());
 
     let shown = [team.set("cluster config").await, team.text("/v1/audit").await].concat();
     assert!(shown.contains("storage.bucket_options=***"), "{shown}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_state::Retention;
-use domain::settings::{Value, Values};
+use domain::settings::{ACTION_SOURCE, MIRRORS, Value, Values};
 use figment::Figment;
 use figment::providers::Serialized;
 
@@ -25,7 +25,15 @@ pub(crate) fn is_only_in_files(name: &str) -> bool {
 impl Config {
     /// Returns the shared settings in the form that the cluster keeps, in which no 0 stands for a default.
     pub(crate) fn shared_values(&self) -> Values {
-        Retention::fill_in(self.shared_settings())
+        let with_mirror = self.runner.registries.iter().filter(|(_, registry)| !registry.mirror.is_empty());
+        let mirrors = with_mirror.map(|(host, registry)| format!("{host}={}", registry.mirror));
+
+        let mut values = Retention::fill_in(self.shared_settings());
+        values.extend([
+            ACTION_SOURCE.with(self.clone().masked().actions.source),
+            MIRRORS.with(mirrors.collect()),
+        ]);
+        values
     }
 
     pub(crate) fn with_overrides(&self, overrides: &Overrides) -> Result<Self, Error> {
@@ -39,10 +47,24 @@ impl Config {
         }
 
         let mut sources = Figment::from(Serialized::defaults(base));
-        for (name, value) in overrides.iter().filter(|(name, _)| *name != MAIL_PASSWORD) {
+        for (name, value) in
+            overrides.iter().filter(|(name, _)| ![MAIL_PASSWORD, MIRRORS.name].contains(&name.as_str()))
+        {
             sources = sources.merge(Serialized::default(name, to_toml(name, value)?));
         }
-        let config: Self = extract(&sources)?;
+
+        let mut config: Self = extract(&sources)?;
+        if let Some(Value::List(pairs)) = overrides.get(MIRRORS.name) {
+            for pair in pairs {
+                let expected = "REGISTRY=MIRROR, such as docker.io=mirror.example.com".to_owned();
+                let (host, mirror) = pair.split_once('=').ok_or(Error::Invalid {
+                    field: MIRRORS.name,
+                    found: pair.clone(),
+                    expected,
+                })?;
+                mirror.clone_into(&mut config.runner.registries.entry(host.to_owned()).or_default().mirror);
+            }
+        }
         config.check()?;
         Ok(config)
     }

@@ -15,7 +15,7 @@ use job_context::contexts::{cache_access, needs};
 use super::{OtherRuns, View};
 
 /// The sections of the agreed settings that attempts read.
-const SECTIONS: [&str; 5] = ["actions.", "artifacts.", "caches.", "http.", "identity."];
+const SECTIONS: [&str; 6] = ["actions.", "artifacts.", "caches.", "http.", "identity.", "runner."];
 
 /// Defines a method for each table, through which this file adds records to the view.
 ///

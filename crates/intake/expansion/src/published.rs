@@ -55,6 +55,7 @@ impl ActionRules {
     pub fn with_cluster_settings(&self, state: &JobView) -> Self {
         Self {
             allowed: state.agreed_setting(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
+            source: state.agreed_setting(&settings::ACTION_SOURCE).unwrap_or_else(|| self.source.clone()),
             commits_only: state.agreed_setting(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),
             prefer_javascript: state
                 .agreed_setting(&settings::PREFER_JAVASCRIPT)

@@ -110,8 +110,9 @@ async fn image_comes_from_the_mirror_under_its_own_name() -> Result {
     let mirror = bench.registry()?;
     let origin = "127.0.0.1:1";
     let there = bench.publish(&mirror, "far/tool")?;
-    let registry = Registry { mirror: format!("{mirror}/far"), ..Registry::default() };
-    let options = DockerOptions { registries: [(origin.to_owned(), registry)].into(), ..without_pauses() };
+    let stored_mirrors =
+        std::collections::BTreeMap::from([(origin.to_owned(), format!("{mirror}/far"))]).into();
+    let options = DockerOptions { stored_mirrors, ..without_pauses() };
     bench.executor =
         DockerEngine::connect_with(bench.node, init_binary::install(bench.dir.path())?, options)?;
     let name = format!("{origin}/tool:1");

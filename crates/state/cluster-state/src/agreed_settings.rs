@@ -26,6 +26,17 @@ impl JobView {
         T::from_value(self.settings().get(&name).filter(|_| applies)?)
     }
 
+    /// Returns the stored mirror of each registry that has one.
+    #[must_use]
+    pub fn stored_mirrors(&self) -> BTreeMap<String, String> {
+        let pairs = self.agreed_setting(&domain::settings::MIRRORS).unwrap_or_default();
+        pairs
+            .iter()
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(host, mirror)| (host.to_owned(), mirror.to_owned()))
+            .collect()
+    }
+
     /// Returns whether the cluster has a single node. That node's configuration applies at once, without
     /// agreement.
     #[must_use]

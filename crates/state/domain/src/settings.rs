@@ -85,6 +85,10 @@ impl<T: SettingType> Setting<T> {
 }
 
 pub const ALLOWED_ACTIONS: Setting<Vec<String>> = Setting::new("actions.allowed");
+/// Nodes announce neither this nor [`MIRRORS`], so the cluster has only a stored value.
+pub const ACTION_SOURCE: Setting<String> = Setting::new("actions.source");
+/// Each is `REGISTRY=MIRROR`.
+pub const MIRRORS: Setting<Vec<String>> = Setting::new("runner.mirrors");
 pub const COMMITS_ONLY: Setting<bool> = Setting::new("actions.commits_only");
 pub const PREFER_JAVASCRIPT: Setting<bool> = Setting::new("actions.prefer_javascript");
 pub const ARTIFACT_MIB: Setting<u64> = Setting::new("artifacts.artifact_mib");

@@ -110,7 +110,7 @@ impl DockerEngine {
         if engine.images.is_podman().await? {
             return Ok(false);
         }
-        let registries = Registries(self.options.registries.clone());
+        let registries = Registries::new(&self.options);
         let image = registries.mirrored(image).unwrap_or_else(|| image.to_owned());
         let credentials = registries.credentials(&image).await?;
         let docker = with_url_safe_auth(engine.docker.clone());

@@ -122,7 +122,7 @@ impl Images {
             with_url_safe_auth(docker.clone().with_timeout(stall + Duration::from_secs(60)));
         let private = PrivateImages::open(options.private_images.clone());
         let pull_after = options.pull_after;
-        let registries = Registries(options.registries.clone());
+        let registries = Registries::new(options);
         let confirmations = Confirmations::open(options.confirmations.clone(), pull_after.max(OUTAGE_LIMIT));
         let locks = Mutex::default();
         Self {

@@ -23,6 +23,8 @@ pub struct DockerOptions {
     pub pull_after: Duration,
     /// Mirrors and credentials, keyed by registry host.
     pub registries: BTreeMap<String, Registry>,
+    /// The mirrors that the cluster has stored, by registry. They replace those in `registries`.
+    pub stored_mirrors: common::live::Live<BTreeMap<String, String>>,
     /// `UID:GID` for containers that see a workspace and whose workflow names no user. None uses the image's
     /// user.
     pub user: Option<String>,
@@ -64,6 +66,7 @@ impl Default for DockerOptions {
             pull_pauses: [2, 10, 30].map(Duration::from_secs),
             pull_after: Duration::ZERO,
             registries: BTreeMap::new(),
+            stored_mirrors: BTreeMap::new().into(),
             user: None,
             reachable: None,
             network_guard: None,

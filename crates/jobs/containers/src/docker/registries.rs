@@ -25,14 +25,29 @@ pub struct Registry {
 }
 
 /// Registry settings, keyed by host.
-#[derive(Debug, Default)]
-pub(super) struct Registries(pub(super) BTreeMap<String, Registry>);
+#[derive(Debug)]
+pub(super) struct Registries {
+    own: BTreeMap<String, Registry>,
+    stored_mirrors: common::live::Live<BTreeMap<String, String>>,
+}
 
 impl Registries {
+    pub(super) fn new(options: &super::DockerOptions) -> Self {
+        Self { own: options.registries.clone(), stored_mirrors: options.stored_mirrors.clone() }
+    }
+
+    fn mirrors(&self) -> BTreeMap<String, String> {
+        let mut all =
+            BTreeMap::from_iter(self.own.iter().map(|(host, one)| (host.clone(), one.mirror.clone())));
+        all.extend(self.stored_mirrors.get());
+        all.retain(|_, mirror| !mirror.is_empty());
+        all
+    }
+
     /// Returns the image's name at its registry's mirror, or `None` if there is no mirror.
     pub(super) fn mirrored(&self, image: &str) -> Option<String> {
         let (host, path) = split(image);
-        let mirror = &self.0.get(host).filter(|registry| !registry.mirror.is_empty())?.mirror;
+        let mirror = self.mirrors().remove(host)?;
         Some(format!("{}/{path}", mirror.trim_end_matches('/')))
     }
 
@@ -40,25 +55,24 @@ impl Registries {
     /// the node's mirror and login too.
     pub(super) fn has_own_access(&self, image: &str) -> bool {
         let host = split(image).0;
-        host != HUB && self.0.contains_key(host)
+        host != HUB && (self.own.contains_key(host) || self.mirrors().contains_key(host))
     }
 
     pub(super) fn has_hub_login(&self) -> bool {
-        self.0.get(HUB).is_some_and(|hub| !hub.user.is_empty())
+        self.own.get(HUB).is_some_and(|hub| !hub.user.is_empty())
     }
 
     /// Lists the registries from which the node pulls for the engines of jobs.
     pub(super) fn relayed_hosts(&self) -> Vec<String> {
-        let relayed = self
-            .0
-            .iter()
-            .filter(|(host, one)| !one.mirror.is_empty() || *host == HUB && self.has_hub_login());
-        relayed.map(|(host, _)| host.clone()).collect()
+        let mut hosts = std::collections::BTreeSet::from_iter(self.mirrors().into_keys());
+        hosts.extend(self.has_hub_login().then(|| HUB.to_owned()));
+        hosts.into_iter().collect()
     }
 
     pub(super) async fn credentials(&self, image: &str) -> Result<Option<DockerCredentials>, Error> {
         let host = split(image).0;
-        let Some(Registry { user, password_file, .. }) = self.0.get(host).filter(|one| !one.user.is_empty())
+        let Some(Registry { user, password_file, .. }) =
+            self.own.get(host).filter(|one| !one.user.is_empty())
         else {
             return Ok(None);
         };
@@ -123,7 +137,10 @@ mod tests {
     fn names_are_completed_as_the_engine_completes_them() {
         let mirror = |mirror: &str| Registry { mirror: mirror.to_owned(), ..Registry::default() };
         let all = [(HUB, mirror("near.example/hub/")), ("far.example:5000", mirror("near.example"))];
-        let registries = Registries(all.map(|(host, one)| (host.to_owned(), one)).into());
+        let registries = Registries::new(&crate::DockerOptions {
+            registries: all.map(|(host, one)| (host.to_owned(), one)).into(),
+            ..Default::default()
+        });
         for (image, mirrored) in [
             ("ubuntu", Some("near.example/hub/library/ubuntu:latest")),
             ("docker.io/ubuntu:24.04", Some("near.example/hub/library/ubuntu:24.04")),

@@ -67,7 +67,7 @@ pub(super) struct RegistryRelay {
 
 impl RegistryRelay {
     pub(super) fn new(docker: Docker, options: &DockerOptions) -> Self {
-        let registries = Registries(options.registries.clone());
+        let registries = Registries::new(options);
         Self {
             docker,
             registries,

@@ -311,7 +311,7 @@ impl SidecarEngine for DockerEngine {
     }
 
     fn relayed_registries(&self) -> Vec<String> {
-        Registries(self.options.registries.clone()).relayed_hosts()
+        Registries::new(&self.options).relayed_hosts()
     }
 
     fn follow_output(&self, id: &ContainerId) -> Result<Bytestream, Error> {

@@ -47,9 +47,12 @@ impl ApplyCommand for StoreConfig {
         )?;
 
         for (name, change) in self.changes.clone() {
-            // After an unset, the last value stays in `settings` until the voters' files agree on one.
             let Some(stored) = change else {
                 state.stored_config.remove(&name);
+                // If the nodes announce a value, the last one stays in `settings` until they agree.
+                if state.announced_settings.iter().all(|(_, values)| !values.contains_key(&name)) {
+                    state.settings.remove(&name);
+                }
                 continue;
             };
             if let StoredValue::Plain(value) = &stored {

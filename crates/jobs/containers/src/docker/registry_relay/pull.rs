@@ -94,7 +94,10 @@ mod tests {
             ..Registry::default()
         };
         let all = [(HUB, "near.example/hub"), ("far.example:5000", "near.example"), ("near.example", "")];
-        let registries = Registries(all.map(|(host, mirror)| (host.to_owned(), with_login(mirror))).into());
+        let registries = Registries::new(&crate::DockerOptions {
+            registries: all.map(|(host, mirror)| (host.to_owned(), with_login(mirror))).into(),
+            ..Default::default()
+        });
         assert_eq!(registries.relayed_hosts(), [HUB, "far.example:5000"]);
         let urls = |name: &str| {
             let pull = Pull::parse("GET", &format!("/v2/{name}/manifests/1")).unwrap();
