@@ -35,6 +35,7 @@ mod network;
 mod old_git;
 mod old_runs;
 mod once;
+mod operations;
 mod partitions;
 mod pausing;
 mod planted;
