@@ -39,7 +39,7 @@ restart_peer() {
 
 survives_a_loss() { troupe health | grep -F 'well; 1 more voter may fail' | grep -vF unwell; }
 has_status() { api GET "repos/acme/web/commits/$(git -C web rev-parse HEAD)/statuses" | jq -e 'length > 0'; }
-has_runs() { troupe runs --json | jq -e --argjson count "$1" '.items | length == $count and all(.outcome == "succeeded")'; }
+has_runs() { troupe runs --json | jq -c '[.items[].outcome]' | tee /dev/stderr | jq -e --argjson count "$1" 'length == $count and all(. == "succeeded")'; }
 
 push() {
     git -C web add --all
@@ -98,7 +98,7 @@ set_up() {
 
 grow() {
     local peer
-    for peer in "${PEERS[@]:1}"; do start_peer "$peer" join "$(troupe token create "n$peer" --right join)"; done
+    for peer in "${PEERS[@]:1}"; do start_peer "$peer" join "$(troupe token create "n$peer" --right join 2>/dev/null)"; done
     wait_for "three voters" survives_a_loss
     push_and_time "three peers"
 }

@@ -157,7 +157,7 @@ async fn route(api: &Arc<Api>, request: Request) -> Response {
 
     if wants_urls
         && response.status().is_success()
-        && let Ok(urls) = HeaderValue::try_from(api.client_urls())
+        && let Some(Ok(urls)) = api.client_urls().map(HeaderValue::try_from)
     {
         response.headers_mut().insert(api::URLS_HEADER, urls);
     }

@@ -58,15 +58,15 @@ async fn operate_during(fault: impl FnOnce(&mut Cluster)) {
 
     for (peer, voters) in REPLACED.into_iter().zip([4, 3]) {
         let name = cluster.nodes[peer].name.clone();
-        cluster.nodes[SIGNER].cli(&["drain", &name, "--wait"]).expect_success();
-        cluster.nodes[SIGNER].cli(&["cluster", "remove", &name, "--yes"]).expect_success();
+        drop(cluster.nodes[SIGNER].cli(&["drain", &name, "--wait"]).expect_success());
+        drop(cluster.nodes[SIGNER].cli(&["cluster", "remove", &name, "--yes"]).expect_success());
         until_voters(&cluster, voters).await;
         cluster.destroy(peer);
     }
 
     for peer in REPLACED {
         let token =
-            cluster.nodes[SIGNER].cli(&["token", "create", "new", "--right", "join"]).expect_success();
+            drop(cluster.nodes[SIGNER].cli(&["token", "create", "new", "--right", "join"]).expect_success());
         cluster.nodes[peer].join(&token);
     }
     until_voters(&cluster, 5).await;

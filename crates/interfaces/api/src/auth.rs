@@ -100,11 +100,14 @@ impl Api {
 
     /// Returns the value of [`crate::URLS_HEADER`].
     #[must_use]
-    pub fn client_urls(&self) -> String {
+    pub fn client_urls(&self) -> Option<String> {
+        // A peer that was just removed would take its own URL for a load balancer's.
+        self.store.state_without_old_runs().peer_url(self.storage.parts().node)?;
+
         let base_url = self.connector.base_url();
         let mut urls = self.connector.entrances();
         urls.sort_by_key(|url| *url != base_url);
-        Vec::from_iter(urls.iter().map(|url| self.connector.encrypt(url))).join(" ")
+        Some(Vec::from_iter(urls.iter().map(|url| self.connector.encrypt(url))).join(" "))
     }
 
     /// Returns the URL for `troupe login`. It has the mark if the cluster's own certificate may be shown there.

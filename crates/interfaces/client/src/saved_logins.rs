@@ -76,13 +76,16 @@ impl SavedLogins {
         logins.write()
     }
 
-    /// Stores the peers to which the login with this token can fail over. A single URL offers no choice.
+    /// Stores the peers to which the login with this token can fail over.
     pub fn record_peers(token: &str, urls: &[String]) -> Result<(), Failure> {
-        let mut peers = if urls.len() > 1 { urls.to_vec() } else { Vec::new() };
+        let mut peers = urls.to_vec();
         peers.sort();
 
+        // A cluster that has always had one URL is the node that the login names.
+        let is_outdated =
+            |login: &SavedLogin| login.peers != peers && peers.len() > usize::from(login.peers.is_empty());
         let mut logins = Self::read()?;
-        let outdated = logins.clusters.iter_mut().find(|login| login.token == token && login.peers != peers);
+        let outdated = logins.clusters.iter_mut().find(|login| login.token == token && is_outdated(login));
         let Some(login) = outdated else { return Ok(()) };
         login.peers = peers;
         logins.write()
