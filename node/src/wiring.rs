@@ -169,7 +169,7 @@ pub(crate) async fn start(
         }
         (None, config::Executor::Docker) => {
             let replica = Arc::clone(&replica);
-            let stored_mirrors = Live::new(move || replica.view().stored_mirrors());
+            let stored_mirrors = Live::new(move || replica.state().stored_mirrors());
             let options = containers::DockerOptions { stored_mirrors, ..docker_options(config, &data) };
             let engine = DockerEngine::connect_with(node, init.path(), options)?;
             Backend::Engine(Arc::new(engine))

@@ -38,6 +38,8 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     domain::check_connection_name(&name)?;
     let input = call.body().await?;
     call.api.store.linearizable().await.or_problem()?;
+    // The leader's change replaces the secret that the check below uses.
+    wait_for_addresses(call.api, &name).await;
     let before = call.queries().connection(&name).cloned();
     let server = prepare(call.api, &name, input, before.as_ref(), true).await?;
     let warnings = warnings(call.api, &call.queries(), &server).await;
@@ -47,9 +49,7 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
         expected_version: before.as_ref().map(|before| before.version),
     };
     call.commit(command.into()).await?;
-    if server.own_application().await.is_ok_and(|application| application.is_some()) {
-        wait_for_addresses(call.api, &name).await;
-    }
+    wait_for_addresses(call.api, &name).await;
 
     let app_url = &server.settings.app_url;
     Ok(PutConnectionReply {
@@ -69,6 +69,14 @@ async fn wait_for_addresses(api: &Api, name: &Arc<str>) {
             *known.settings.sign_in_urls == entrances && known.webhooks.changing.is_empty()
         })
     };
+    if is_done() {
+        return;
+    }
+    let own_application = async { api.connector.server(name).await?.own_application().await };
+    if !own_application.await.is_ok_and(|application| application.is_some()) {
+        return;
+    }
+
     let mut applied = api.store.applied();
     drop(tokio::time::timeout(MAX_WAIT_FOR_ADDRESSES, applied.wait_for(|_| is_done())).await);
 }
