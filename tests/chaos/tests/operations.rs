@@ -66,7 +66,7 @@ async fn operate_during(fault: impl FnOnce(&mut Cluster)) {
 
     for peer in REPLACED {
         let token =
-            drop(cluster.nodes[SIGNER].cli(&["token", "create", "new", "--right", "join"]).expect_success());
+            cluster.nodes[SIGNER].cli(&["token", "create", "new", "--right", "join"]).expect_success();
         cluster.nodes[peer].join(&token);
     }
     until_voters(&cluster, 5).await;
