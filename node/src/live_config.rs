@@ -189,7 +189,8 @@ impl LiveConfig {
 }
 
 impl NodeConfig for LiveConfig {
-    fn list(&self, state: &ClusterState) -> Vec<ConfigView> {
+    fn list(&self) -> Vec<ConfigView> {
+        let state = &self.store.state();
         let defaults = Config::default().shared_values();
         let file = &self.file.config;
         let mut values = self.current().config.shared_values();
@@ -230,7 +231,8 @@ impl NodeConfig for LiveConfig {
         values.iter().map(view).collect()
     }
 
-    fn prepare(&self, state: &ClusterState, changes: &ConfigChanges) -> Result<StoreConfig, Problem> {
+    fn prepare(&self, changes: &ConfigChanges) -> Result<StoreConfig, Problem> {
+        let state = &self.store.state();
         let before = self.current();
         let current = before.config.shared_values();
         let (mut overrides, mut lost) = open_stored(state, &self.vault);

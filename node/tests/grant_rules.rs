@@ -34,7 +34,7 @@ pub fn rule(id: &str) -> Rule {
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
              removeRole listAudit listConnections putConnection checkConnection removeConnection getIdentity rotateIdentityKey \
              listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey listPools getPool \
-             changeNetworkList removeNetworkList \
+             changeNetworkList removeNetworkList listConfig changeConfig \
              putPool removePool listImages refreshImages exportSettings applySettings",
         ),
         (

@@ -8,7 +8,8 @@ use crate::shells::{WAITS, configure, enter_and_release, shell, start_run, token
 use crate::trust_support::{Ended, FILE, Team};
 
 const ISSUER: &str = "https://ci.example.com";
-const ASK: &str = r#"{ run: 'curl -sS -H "Authorization: bearer $ACTIONS_ID_TOKEN_REQUEST_TOKEN" "$ACTIONS_ID_TOKEN_REQUEST_URL&audience=a%20b" || true' }"#;
+/// Prints the answer as it is, which the log masks, and with a space after each character.
+const ASK: &str = r#"{ run: 'curl -sS -H "Authorization: bearer $ACTIONS_ID_TOKEN_REQUEST_TOKEN" "$ACTIONS_ID_TOKEN_REQUEST_URL&audience=a%20b" | sed "p; s/./& /g"' }"#;
 
 /// Prints the claims if a published key has signed the token.
 const VERIFY: &str = "
@@ -34,7 +35,8 @@ async fn public(team: &Team, path: &str) -> Value {
 
 /// Returns null unless the job's token is valid now.
 async fn claims(team: &Team, ended: &Ended, job: usize) -> Value {
-    let answer = ended.logs[job].split(r#"{"value":""#).nth(1).unwrap_or_else(|| panic!("{:?}", ended.logs));
+    let log = ended.says(job, r#"{"value":"***"}"#).logs[job].replace(' ', "");
+    let answer = log.split(r#"{"value":""#).nth(2).unwrap_or_else(|| panic!("{log}"));
     let token = answer.split('"').next().unwrap();
     let keys = public(team, "/.well-known/jwks").await.to_string();
     let printed = std::process::Command::new("node").args(["-e", VERIFY, token, &keys]).output().unwrap();

@@ -50,7 +50,7 @@ async fn each_time_runs_once_until_the_owners_rights_end() {
     assert_eq!(as_admin(&["token", "revoke", token["id"].as_str().unwrap()]).await.code, 0);
     tick(&node, due.plus_millis(1)).await;
     assert_eq!(node.store().state().runs.len(), 2);
-    assert_has(&as_admin(&["schedule"]).await.text(), &["may no longer submit"]);
+    assert_has(&as_admin(&["schedule"]).await.text(), &["its token was revoked"]);
 
     // The timer starts it at the next full minute.
     assert_eq!(as_admin(&["schedule", "set", "nightly", "--cron", "* * * * *"]).await.code, 0);

@@ -205,7 +205,7 @@ async fn actions_need_the_right_and_a_form_of_the_same_session() {
     let twice = [admin.post(&rerun, &fields).await, admin.post(&rerun, &fields).await];
     assert_eq!(header(&twice[0], "location"), header(&twice[1], "location"), "a double click counts once");
     let page = admin.submit("/nodes/alone/drain", "deadline=300").await;
-    assert_in_order(&admin.page(&page).await, &[">Draining<", "Drain deadline"]);
+    assert_in_order(&admin.page(&page).await, &[">Drained<", "Drain deadline"]);
     admin.submit("/nodes/alone/undrain", "").await;
     assert_in_order(&admin.page("/nodes").await, &[">Ready<", ">Leader<"]);
     assert_in_order(&admin.page("/cluster").await, &["Members", "leader", "Actors of alone"]);

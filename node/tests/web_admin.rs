@@ -155,6 +155,7 @@ async fn checklist_follows_a_new_repository_and_a_downloaded_backup() {
     .await;
     assert_eq!(open_steps().await, at_first - 2);
     let page = browser.page("/configuration").await;
-    assert!(page.contains("queue.retention_hours") && page.contains("configuration file"));
+    assert!(page.contains("queue.retention_hours") && page.contains("Change queue"));
+    browser.page("/configuration/change?section=queue").await;
     node.stop().await;
 }

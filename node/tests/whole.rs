@@ -59,7 +59,9 @@ async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
     assert_eq!(codes.len(), 2);
 
     until("the forge has a status", async || forge.statuses().pop()).await;
-    assert_eq!(cluster.nodes[1].get("/v1/runs").await["items"].as_array().map(Vec::len), Some(1));
+    let list = async |path| cluster.nodes[1].get(path).await["items"].as_array().cloned().unwrap();
+    until("the push has a run", async || list("/v1/runs").await.pop()).await;
+    assert_eq!(list("/v1/deliveries").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +79,7 @@ async fn app_follows_the_peers_and_health_says_what_sign_in_depends_on() {
     });
     let (id, git) = connect(&cluster, &forge, connection).await;
 
-    let health = cluster.nodes[1].health_with("sign-in with forge depends on n1").await;
+    let health = cluster.nodes[1].health_with("sign-in with forge depends on node-1").await;
     assert!(health.out.contains("may stop if a peer fails"), "{}", health.out);
     assert!(sign_in_target(&cluster, 1).await.starts_with(&first));
     let all = Vec::from_iter(cluster.nodes.iter().map(testbed::node::Node::url));
@@ -98,11 +100,13 @@ async fn silent_server_is_named_and_delays_no_poll_of_another() {
     // The kernel completes the connections, and nobody answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let server = silent.local_addr().unwrap().to_string();
-    for number in 0..17 {
+    // Each answer waits for the first poll.
+    let register = async |number| {
         let body = json!({ "clone_url": format!("http://{server}/old/r{number}"), "poll_seconds": 5 });
         let command = team.node.put(&format!("/v1/repos/old/r{number}"), body).await;
         assert!(command.0.is_success(), "{}", command.1);
-    }
+    };
+    futures::future::join_all((0..17).map(register)).await;
 
     team.register("team/demo", json!({ "poll_seconds": 5 })).await;
     let is_listed =

@@ -274,6 +274,14 @@ impl SimNode {
         self.store()?.live_leader()
     }
 
+    /// Returns whether the node takes its own clock for right.
+    #[must_use]
+    pub fn trusts_clock(&self) -> bool {
+        // Outside its runtime, the node would measure real time.
+        let _runtime = self.process.as_ref().map(|process| process.runtime.enter());
+        self.store().is_some_and(|store| store.clock().error_millis() == 0)
+    }
+
     /// Returns whether the node fails a proof of progress, or has no leader to prove it with.
     pub fn is_unready(&self) -> bool {
         let Some(process) = &self.process else { return true };

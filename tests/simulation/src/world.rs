@@ -429,7 +429,7 @@ impl World {
                     && mine.leadership.term == status.leadership.term
                     && view.index == status.last_log
                     && view.state.cluster.is_some()
-                    && store.clock().error_millis() == 0
+                    && node.trusts_clock()
                     && !view.state.needs_time(node.clock.true_time())
             })
         };

@@ -107,7 +107,7 @@ fn row(node: NodeView) -> Vec<String> {
     vec![
         node.name.clone(),
         node.id.clone(),
-        node.state().to_owned(),
+        node.state_name().to_owned(),
         format!("{}/{}", node.busy, node.slots),
         (f64::from(node.cpu_millis) / 1000.0).to_string(),
         format!("{}Mi", node.memory_mib),
@@ -182,7 +182,7 @@ fn member_rows(cluster: &ClusterView, nodes: &[NodeView], names: &NodeNames) -> 
             names.display(Some(id)).to_owned(),
             id.clone(),
             role.to_owned(),
-            node.map_or("unknown", NodeView::state).to_owned(),
+            node.map_or("unknown", NodeView::state_name).to_owned(),
             table::or_dash(lag.as_deref()),
         ]
     };

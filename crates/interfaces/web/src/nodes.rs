@@ -28,7 +28,7 @@ fn by_name(queries: &Queries) -> Vec<(NodeId, &Node)> {
 
 fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
     let view = visit.queries().node_view(id, node, condition);
-    let state = view.state();
+    let state = view.state_name();
     let status = match state {
         "lost" => Status::Lost,
         "unreachable" | "unfit" => Status::Failed,

@@ -69,7 +69,7 @@ pub struct NodeView {
 impl NodeView {
     /// Returns the word with which pages and commands describe the node.
     #[must_use]
-    pub fn state(&self) -> &'static str {
+    pub fn state_name(&self) -> &'static str {
         match (self.lost, self.drain || self.leaving, self.busy) {
             (true, ..) => "lost",
             _ if self.unreachable => "unreachable",

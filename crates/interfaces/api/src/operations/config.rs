@@ -1,6 +1,5 @@
 //! Lists and stores the settings that concern all nodes.
 
-use cluster_state::ClusterState;
 use state_machine::StoreConfig;
 
 use crate::call::Call;
@@ -12,16 +11,16 @@ pub use api_model::operations::config::{ChangeConfig, ListConfig};
 
 /// What only the node knows about its configuration.
 pub trait NodeConfig: Send + Sync {
-    fn list(&self, state: &ClusterState) -> Vec<ConfigView>;
+    fn list(&self) -> Vec<ConfigView>;
 
     /// Checks the changes as a start would check a file, and seals their secrets.
-    fn prepare(&self, state: &ClusterState, changes: &ConfigChanges) -> Result<StoreConfig, Problem>;
+    fn prepare(&self, changes: &ConfigChanges) -> Result<StoreConfig, Problem>;
 }
 
 endpoint!(ListConfig => list_config);
 
 async fn list_config(call: &Call<'_, ListConfig>) -> Result<Page<ConfigView>, Problem> {
-    Ok(Page::complete(call.api.config.list(&call.api.store.state_without_old_runs())))
+    Ok(Page::complete(call.api.config.list()))
 }
 
 endpoint!(ChangeConfig => change_config);
@@ -31,11 +30,11 @@ async fn change_config(call: &mut Call<'_, ChangeConfig>) -> Result<Page<ConfigV
     call.api.store.linearizable().await.or_problem()?;
     call.api.check_can_seal()?;
 
-    let command = call.api.config.prepare(&call.api.store.state_without_old_runs(), &changes)?;
+    let command = call.api.config.prepare(&changes)?;
     let names = Vec::from_iter(command.changes.iter().map(|(name, _)| name.to_string()));
     call.commit(command.into()).await?;
 
-    let mut all = call.api.config.list(&call.api.store.state_without_old_runs());
+    let mut all = call.api.config.list();
     all.retain(|setting| names.contains(&setting.name));
     Ok(Page::complete(all))
 }

@@ -65,7 +65,7 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
 async fn wait_for_addresses(api: &Api, name: &Arc<str>) {
     let is_done = || {
         let entrances = api.connector.entrances();
-        api.store.state_without_old_runs().connections.get(name).is_none_or(|known| {
+        api.queries(None).connection(name).is_none_or(|known| {
             *known.settings.sign_in_urls == entrances && known.webhooks.changing.is_empty()
         })
     };
@@ -105,7 +105,7 @@ pub(crate) async fn prepare(
         *settings.sign_in_urls =
             urls.iter().map(|url| parse_base_url("sign_in_urls", url.trim())).collect::<Result<_, _>>()?;
     } else if before.is_none_or(|before| before.settings.client_id != settings.client_id)
-        && api.store.state_without_old_runs().release.has(domain::Capability::PeerUrls)
+        && api.queries(None).release().has(domain::Capability::PeerUrls)
     {
         *settings.sign_in_urls =
             if is_made_here { sign_in_urls(api, settings.kind) } else { vec![connector.base_url()] };

@@ -63,7 +63,7 @@ fn new_id(call: &Context<'_>) -> Result<TokenId, Problem> {
     }
 
     let id = TokenId(auth::hash(&key).into_iter().fold(0, |id, byte| id << 8 | u128::from(byte)));
-    if call.api.store.state_without_old_runs().tokens.contains(&id) {
+    if call.queries().has_token(id) {
         let why = "this request has already made a token, whose secret is shown only once; \
                    if you have lost it, revoke that token and make a new one";
         return Err(Problem::new(crate::Code::Conflict, why));

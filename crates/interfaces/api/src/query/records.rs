@@ -61,7 +61,11 @@ impl Queries {
         self.state.job_schedules.iter().filter_map(|(name, _)| self.job_schedule_view(name)).collect()
     }
 
-    pub(crate) fn schedules_of_token(&self, id: domain::TokenId) -> Vec<String> {
+    pub(crate) fn has_token(&self, id: TokenId) -> bool {
+        self.state.tokens.contains(&id)
+    }
+
+    pub(crate) fn schedules_of_token(&self, id: TokenId) -> Vec<String> {
         let own = self.state.job_schedules.iter().filter(|(_, one)| one.owner == ScheduleOwner::Token(id));
         own.map(|(name, _)| name.to_string()).collect()
     }

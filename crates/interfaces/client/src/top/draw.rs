@@ -131,7 +131,7 @@ fn node_list(snapshot: &Snapshot) -> PaneContent {
     let row = |node: &NodeView| {
         vec![
             text(&node.name),
-            state_cell(node.state()),
+            state_cell(node.state_name()),
             text(&format!("{}/{}", node.busy, node.slots)),
             text(&slot_bar(node.busy, node.slots.into())).cyan(),
             text(if snapshot.leader.as_ref() == Some(&node.id) { "leader" } else { "" }),
