@@ -54,14 +54,15 @@ async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
 
     cluster.nodes[0].kill();
     cluster.leader().await;
-    let mut codes = forge.push(id, "main", &git.commit("change", "").unwrap(), "bot").unwrap();
+    let commit = git.commit("change", "").unwrap();
+    let mut codes = forge.push(id, "main", &commit, "bot").unwrap();
     codes.retain(|code| (200..300).contains(code));
     assert_eq!(codes.len(), 2);
 
     until("the forge has a status", async || forge.statuses().pop()).await;
     let list = async |path| cluster.nodes[1].get(path).await["items"].as_array().cloned().unwrap();
     until("the push has a run", async || list("/v1/runs").await.pop()).await;
-    assert_eq!(list("/v1/deliveries").await.len(), 1);
+    assert_eq!(list("/v1/deliveries").await.iter().filter(|one| one["commit"] == commit).count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +124,8 @@ async fn silent_server_is_named_and_delays_no_poll_of_another() {
 async fn job_that_only_a_drained_node_could_take_is_a_finding() {
     let team = Team::start(WORKFLOW, crate::shells::configure).await;
     team.set("drain alone").await;
-    team.node.post("/v1/runs", json!({ "script": "true" })).await;
+    let submitted = team.cli("submit true").await;
+    assert!(submitted.stderr.contains("all nodes are drained"), "{}", submitted.text());
 
     let health = team.cli("health").await;
     assert!(health.code == 1 && health.text().contains("no node can take 1 queued job"), "{}", health.text());

@@ -133,5 +133,6 @@ async fn command_line_asks_before_it_sends_a_token_in_the_clear() {
     // That address leads to this machine too, but the command line does not know it.
     let refused = troupe(&[&server.addr.replace("127.0.0.1", "0.0.0.0")], "token", &["runs"]).await;
     assert_has(&refused.stderr, &["use https://0.0.0.0:"]);
+    assert!(!refused.stderr.contains("token create"), "{}", refused.stderr);
     assert_eq!((server.asked("").len(), server.asked("/healthz").len()), (1, 1));
 }

@@ -115,6 +115,21 @@ fn repositories_get_a_notice_for_each_open_right() {
 }
 
 #[test]
+fn failed_build_of_an_image_is_no_finding_after_a_restart() {
+    let mut facts = well(1);
+    let node = NodeId(1);
+    let image = domain::ImageKey { name: "ubuntu-latest".into(), arch: "amd64".into(), pool: None };
+    let failure = domain::ImageFailure { node, at: facts.now, why: "no base".to_owned() };
+    let record = domain::RunnerImage { failure: Some(failure), ..Default::default() };
+    Arc::make_mut(&mut facts.state).runner_images.insert(image, record);
+    let names_image = |facts: &Facts| found(facts).iter().any(|line| line.starts_with("warning images: "));
+    assert!(names_image(&facts));
+
+    Arc::make_mut(&mut facts.state).nodes.update(&node, |node| node.registered_at = Timestamp(START + 1));
+    assert!(!names_image(&facts));
+}
+
+#[test]
 fn unsupported_release_is_critical_and_names_the_nodes_that_hold_it() {
     let mut facts = well(3);
     let state = Arc::make_mut(&mut facts.state);

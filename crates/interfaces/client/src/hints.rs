@@ -144,6 +144,7 @@ pub fn for_problem(problem: &Problem) -> Option<String> {
         Code::Forbidden if problem.detail.contains("needs the role") => {
             "roles come from your access to the repository in the forge, or from an administrator's `troupe role add`"
         }
+        Code::Forbidden if problem.detail.starts_with("use https://") => return None,
         Code::Unauthorized => {
             let hint = "to sign in: troupe login; or an administrator can create a token: troupe token create NAME --right RIGHT [--repo REPO]";
             return Some(format!("{hint}\n{LOCAL_LOGIN}"));

@@ -269,5 +269,6 @@ pub fn print_new_run(answer: &Reply<CreatedRun>, json: bool) -> Result<(), Failu
     if created.duplicate {
         output::notice("the key was used before; this is the run that it created");
     }
+    output::warn(&created.warning);
     output::print(&created.id)
 }

@@ -26,6 +26,9 @@ pub struct CreatedRun {
     pub number: u64,
     /// True if the idempotency key was used before; the answer is then the run created by the first request.
     pub duplicate: bool,
+    /// Why a submitted job cannot start until somebody acts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// Answer to cancelling a run.

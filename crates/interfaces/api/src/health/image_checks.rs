@@ -1,7 +1,7 @@
 //! The health check of the runner images. Does no I/O.
 
 use common::text::relative;
-use domain::{ImageKey, MissingKind, MissingTool};
+use domain::{ImageFailure, ImageKey, MissingKind, MissingTool};
 
 use super::assessment::Severity::{Notice, Warning};
 use super::assessment::{Facts, Finding};
@@ -16,9 +16,8 @@ pub(super) fn images(facts: &Facts) -> Vec<Finding> {
     for (key, image) in facts.state.runner_images.iter() {
         let ImageView { built, build, failure, .. } =
             ImageView::from_state(&facts.state, key, image, facts.now);
-        if let Some(failure) =
-            failure.filter(|failure| facts.now.0.saturating_sub(failure.at) < MAX_FAILURE_AGE)
-        {
+        let is_current = image.failure.as_ref().is_some_and(|failure| is_current(facts, failure));
+        if let Some(failure) = failure.filter(|_| is_current) {
             let effect = match &built {
                 Some(built) => format!("jobs get the one that was built {}", ago(built.built_at)),
                 None => "jobs that need it fail".to_owned(),
@@ -50,6 +49,13 @@ pub(super) fn images(facts: &Facts) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// A node that has started since the failure tries again at once, unless its jobs now get another image.
+fn is_current(facts: &Facts, failure: &ImageFailure) -> bool {
+    let has_restarted =
+        facts.state.nodes.get(&failure.node).is_some_and(|node| node.registered_at > failure.at);
+    !has_restarted && facts.now.millis_since(failure.at) < MAX_FAILURE_AGE
 }
 
 fn missing_parts(key: &ImageKey, missing: &[String]) -> Vec<Finding> {

@@ -81,7 +81,10 @@ pub(super) async fn submit(
         run: prepare_run(call, input)?,
         max_open_jobs: call.api.max_open_jobs(),
     });
-    created_run(call.propose(command).await?)
+    let created = created_run(call.propose(command).await?)?;
+
+    let why = "all nodes are drained, so the job waits; to end a drain: troupe drain NODE --off";
+    Ok(CreatedRun { warning: call.queries().is_drained().then(|| why.to_owned()), ..created })
 }
 
 pub(super) fn prepare_run(call: &Context<'_>, mut input: Submit) -> Result<NewRun, Problem> {
@@ -94,7 +97,9 @@ pub(super) fn prepare_run(call: &Context<'_>, mut input: Submit) -> Result<NewRu
 
 pub(super) fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
     match reply {
-        Reply::Run { id, number, duplicate } => Ok(CreatedRun { id: id.to_string(), number, duplicate }),
+        Reply::Run { id, number, duplicate } => {
+            Ok(CreatedRun { id: id.to_string(), number, duplicate, warning: None })
+        }
         other => Err(Problem::unexpected_reply(other)),
     }
 }

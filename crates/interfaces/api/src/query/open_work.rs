@@ -26,6 +26,12 @@ impl Queries {
         self.state.held_jobs(id).filter(|(job, _)| self.can_see_run(job.run))
     }
 
+    /// Returns whether all nodes with slots are drained, and no pool could add another.
+    pub(crate) fn is_drained(&self) -> bool {
+        let mut runners = self.state.nodes.iter().filter(|(_, node)| node.capacity.slots > 0).peekable();
+        self.state.pools.is_empty() && runners.peek().is_some() && runners.all(|(_, node)| node.drain)
+    }
+
     pub(crate) fn is_open_job(&self, id: JobId) -> bool {
         self.can_see_run(id.run) && self.state.jobs.get(&id).is_some_and(|job| job.outcome().is_none())
     }
