@@ -168,6 +168,42 @@ async fn secret_for_jobs_that_the_settings_lack_names_the_flag_of_the_export() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn file_stores_the_settings_of_the_cluster_and_keeps_their_secrets_apart() {
+    let node = Alone::start().await;
+    let file = "config.queue.log_days = 30\nconfig.runner.mirrors = ['docker.io=127.0.0.1:1/hub']
+[config.mail]\nurl = 'smtps://127.0.0.1:1'\nfrom = 'ci@example.com'\nuser = 'ci'\n[config.mail.password]
+[notifications.all]\nmail = ['ann@example.com']";
+    for (file, cause) in [
+        (file, "config.mail.password"),
+        ("config.mail.password = 'hush'", "--secrets"),
+        ("config.queue.log_days = 'many'", "whole number"),
+        ("config.queue.log_day = 1", "correct the name"),
+        ("config.raft.election_ms = 900", "each node's file"),
+    ] {
+        let refused = settings(&node, "apply -", file).await;
+        let said = refused.text() + &refused.stderr;
+        assert!(refused.code != 0 && said.contains(cause) && !said.contains("hush"), "{file}: {said}");
+    }
+    assert!(node.store().state().stored_config.is_empty());
+
+    let secrets = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    std::fs::write(&secrets, "config.mail.password = 'hush'").unwrap();
+    succeed(&node, &format!("apply - --secrets {}", secrets.path().display()), file).await;
+    let exported = succeed(&node, "export", "").await;
+    for line in ["log_days = 30", "[config.mail.password]", "ann@example.com"] {
+        assert!(exported.contains(line), "{exported}");
+    }
+    assert!(!format!("{exported}{}", audit(&node, "config.set").await).contains("hush"));
+    assert_eq!(succeed(&node, "apply - --prune", &exported).await, "nothing changed\n");
+
+    let shorter = exported.replace("log_days = 30", "");
+    assert_eq!(settings(&node, "apply - --prune", &shorter).await.code, 4);
+    succeed(&node, "apply - --prune --lift-protections", &shorter).await;
+    assert!(!succeed(&node, "export", "").await.contains("log_days"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removing_and_lifting_each_need_their_flag() {
     let node = Alone::start().await;
     succeed(&node, "apply -", FILE).await;

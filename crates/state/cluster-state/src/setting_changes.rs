@@ -80,6 +80,12 @@ impl Comparison<'_> {
         self.compare(self.changed_keys(|state| &state.recorded_defaults), |state, ()| {
             Some(StoredSetting::OldDefaults(state.preset()))
         });
+        self.compare(self.changed_keys(|state| &state.stored_config), |state, name| {
+            Some(StoredSetting::Config {
+                name: Arc::clone(name),
+                value: state.stored_config.get(name)?.clone(),
+            })
+        });
         self.compare(self.changed_keys(|state| &state.connections), |state, name| {
             let settings = Box::new((*state.connections.get(name)?.settings).clone());
             Some(StoredSetting::Connection { name: Arc::clone(name), settings })

@@ -17,6 +17,7 @@ macro_rules! kinds {
 }
 
 kinds! {
+    CONFIG: "config.*.*", Config, "setting of the cluster", [("", CONFIG_VALUE)];
     CONNECTION: "connections.*", Connection, "connection", [("", CONNECTION_FIELDS)];
     ROLE: "roles.*.*", Role, "role", [("", GRANT)];
     POOL: "pools.*", Pool, "pool", [("", POOL_SIZE), ("Each machine", POOL_MACHINE), ("Trust and timing", POOL_RULES)];
@@ -109,6 +110,21 @@ const ENVIRONMENT_RULES: &[Field] = &[
 ];
 
 const VARIABLE: &[Field] = &[Field::new("value", Text, "Value", "Write it as NAME = \"value\".")];
+
+const CONFIG_VALUE: &[Field] = &[
+    Field::new(
+        "value",
+        Text,
+        "Value",
+        "Write it as config.queue.log_days = 30, with the name and the type that `troupe cluster config` shows.",
+    ),
+    Field::new(
+        "secret",
+        Secret,
+        "Secret",
+        "Write it as config.mail.password = \"...\", and the empty table [config.mail.password] in the settings.",
+    ),
+];
 
 const SECRET: &[Field] = &[
     Field::new("value", Secret, "Value", "Jobs read it from the context secrets."),

@@ -6,6 +6,7 @@ use cluster_state::options;
 /// Says which commands store a kind. A topic may depend on those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
+    Config,
     WorkflowPolicy,
     NetworkList,
     Queue,

@@ -26,6 +26,7 @@ pub fn to_document(entries: Entries) -> Values {
         let place = key.path().iter().fold(&mut document, |table, part| &mut table[part]);
         *place = match key.kind().topic {
             Topic::Variable => values.remove("value").unwrap_or_default(),
+            Topic::Config => values.remove("value").unwrap_or(Value::Object(values)),
             _ => Value::Object(values),
         };
     }
@@ -69,6 +70,15 @@ fn parse_table(
             let checked = variable.kind().fields().try_for_each(|field| check(field, value, content));
             checked.map_err(|why| Problem::invalid(&dotted(&inner), why))?;
             entries.insert(variable, Values::from_iter([("value".to_owned(), value.clone())]));
+        } else if let Some(setting) =
+            Key::from_path(&inner).filter(|key| key.kind().topic == Topic::Config && !value.is_object())
+        {
+            // Only the node knows the types of its settings.
+            let field = if content == Content::Secrets { "secret" } else { "value" };
+            if content == Content::Secrets && !value.is_string() {
+                return Err(Problem::invalid(&dotted(&inner), "expected text"));
+            }
+            entries.insert(setting, Values::from_iter([(field.to_owned(), value.clone())]));
         } else if let Value::Object(table) = value {
             parse_table(table, &inner, content, entries)?;
         } else {

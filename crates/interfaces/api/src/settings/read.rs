@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{Field, options};
+use domain::settings::StoredValue;
 use domain::{
     CloneCredential, ConnectionSettings, ListTarget, ListedJobs, NamedScope, NotificationRule,
     NotificationTarget, Policy, RepoSettings, SettingChange, Shadow, StoredSetting,
@@ -21,6 +22,9 @@ pub(crate) fn entries_of(setting: &StoredSetting) -> Entries {
         StoredSetting::OldDefaults(_) => return Entries::new(),
         StoredSetting::Connection { name, settings } => {
             (Key::new(&catalog::CONNECTION, &[name]), connection_view(settings))
+        }
+        StoredSetting::Config { name, value } => {
+            (Key::new(&catalog::CONFIG, &Vec::from_iter(name.splitn(2, '.'))), config_view(value))
         }
         StoredSetting::Pool(pool) => {
             (Key::new(&catalog::POOL, &[pool.name()]), json!(PoolSettingsView::new(pool)))
@@ -108,6 +112,18 @@ fn queue_entries(policy: &Policy) -> Entries {
         }
     }
     entries
+}
+
+fn config_view(stored: &StoredValue) -> Value {
+    use domain::settings::Value::{Flag, List, Number, Text};
+    let value = match stored {
+        StoredValue::Plain(Number(number)) => json!(number),
+        StoredValue::Plain(Flag(flag)) => json!(flag),
+        StoredValue::Plain(Text(text)) => json!(text),
+        StoredValue::Plain(List(list)) => json!(list),
+        StoredValue::Secret(_) => Value::Null,
+    };
+    json!({ "value": value })
 }
 
 fn connection_view(settings: &ConnectionSettings) -> Value {

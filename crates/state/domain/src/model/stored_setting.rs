@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::replay::Preset;
+use crate::settings::StoredValue;
 use crate::{
     CloneCredential, ConnectionSettings, Environment, Grant, ListTarget, NotificationRule,
     NotificationTarget, Policy, PoolSettings, Repo, RepoName, Role, Sealed, SecretLimits, Shadow, StoredList,
@@ -56,6 +57,10 @@ pub enum StoredSetting {
     NetworkList {
         target: ListTarget,
         list: Arc<StoredList>,
+    },
+    Config {
+        name: Arc<str>,
+        value: StoredValue,
     },
 }
 
@@ -121,6 +126,7 @@ impl StoredSetting {
                 all.extend(access.status.as_mut().map(|status| ("status_token", &mut status.token)));
             }
             Self::Secret { value, .. } => all.push(("value", value)),
+            Self::Config { value: StoredValue::Secret(sealed), .. } => all.push(("secret", sealed)),
             Self::NotificationRule { rule, .. } => {
                 if let NotificationTarget::Webhook { url, secret, .. } = &mut rule.target {
                     all.extend([("url", url), ("secret", secret)]);
@@ -133,6 +139,7 @@ impl StoredSetting {
             | Self::Environment { .. }
             | Self::Variable { .. }
             | Self::Role { .. }
+            | Self::Config { .. }
             | Self::NetworkList { .. } => {}
         }
         all.into_iter().map(|(name, sealed)| (name, std::mem::take(sealed))).collect()

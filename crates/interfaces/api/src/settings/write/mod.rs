@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod config;
 mod network_lists;
 mod notifications;
 mod removal;
@@ -72,6 +73,7 @@ impl<'a> Writer<'a> {
         for key in repos {
             self.remove(key).await.map_err(|problem| key.locate(problem))?;
         }
+        self.put_config().await?;
         self.put_queue_policy().await?;
         for key in self.keys_in_order() {
             self.put(key).await.map_err(|problem| key.locate(problem))?;
@@ -115,7 +117,7 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         match key.kind().topic {
-            Topic::Queue => Ok(()),
+            Topic::Config | Topic::Queue => Ok(()),
             Topic::WorkflowPolicy => self.put_workflow_policy(key, values).await,
             Topic::NetworkList => self.put_network_list(key, values).await,
             Topic::Pool => self.put_pool(key, values).await,

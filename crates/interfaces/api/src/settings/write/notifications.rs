@@ -5,7 +5,7 @@ use std::sync::Arc;
 use domain::{NotificationTarget, repo_rule_name, split_rule_name};
 use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
 
-use super::{NO_SECRET, Writer, text, to_request};
+use super::{Destination, NO_SECRET, Writer, text, to_request};
 use crate::dto::PutRule;
 use crate::operations::notifications::{build_rule, build_target};
 use crate::problem::Problem;
@@ -22,6 +22,13 @@ impl Writer<'_> {
         })
     }
 
+    /// Returns whether the file brings the mail server, which the node has only once the file is applied.
+    fn is_mail_only_in_copy(&self) -> bool {
+        self.destination == Destination::Copy
+            && self.call.api.notify.mailer.get().is_none()
+            && self.stored.contains_key(&Key::new(&catalog::CONFIG, &["mail", "url"]))
+    }
+
     pub(super) async fn put_rule(&mut self, key: &Key, mut values: Values) -> Result<(), Problem> {
         let name = self.rule_name(key)?;
         values.remove("server");
@@ -33,6 +40,8 @@ impl Writer<'_> {
             self.webhook_target(key, &name, input.clone())?
         } else if self.plan.listed[key].keys().any(|field| field == "server" || field == "format") {
             return Err(Problem::invalid("mail", "a webhook has no addresses; set mail = []"));
+        } else if self.is_mail_only_in_copy() {
+            Some(NotificationTarget::Mail { to: input.mail.iter().cloned().collect() })
         } else if self.call.api.notify.mailer.get().is_none() {
             self.report_missing(
                 key,

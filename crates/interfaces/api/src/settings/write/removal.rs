@@ -25,7 +25,7 @@ impl Writer<'_> {
         }
         let name = key.name().to_owned();
         let command = match key.kind().topic {
-            Topic::Queue => return Ok(()),
+            Topic::Config | Topic::Queue => return Ok(()),
             Topic::Repo => {
                 let id = self.repo_id(key)?;
                 return Box::pin(self.commit_and_remove_webhook(key, RemoveRepo { id }.into())).await;
