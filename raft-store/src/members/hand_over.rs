@@ -26,9 +26,9 @@ impl Members {
                 self.check_can_lead(&observed, node)?;
                 node.0
             }
-            None => {
-                successor(&observed, &self.rules).ok_or_else(|| refused("no other voter can be reached"))?
-            }
+            None => self
+                .choose_successor(observed.clone())
+                .ok_or_else(|| refused("no other voter can be reached"))?,
         };
 
         let since = Instant::now();
@@ -57,8 +57,9 @@ impl Members {
     pub(crate) async fn step_down(&self, unfit: &BTreeSet<NodeId>) -> Result<(), MembersError> {
         let Some((mut observed, _)) = self.leader_view() else { return Ok(()) };
         observed.removed.extend(unfit.iter().map(|node| node.0));
-        let target =
-            successor(&observed, &self.rules).ok_or_else(|| refused("no other voter is fit to lead"))?;
+        let target = self
+            .choose_successor(observed.clone())
+            .ok_or_else(|| refused("no other voter is fit to lead"))?;
 
         // The request may not arrive although heartbeats do, because it uses another link. The others would then
         // never elect a leader.
@@ -67,6 +68,14 @@ impl Members {
             self.fall_silent().await;
         }
         handed_over.map(drop)
+    }
+
+    /// A link that loses large packets still carries small entries, so the log alone does not show that fault.
+    fn choose_successor(&self, mut observed: LeaderView) -> Option<u64> {
+        for (id, peer) in &mut observed.peers {
+            peer.keeps_up &= self.links.has_just_passed(*id);
+        }
+        successor(&observed, &self.rules)
     }
 
     /// Sends neither heartbeats nor entries for the time of an election.

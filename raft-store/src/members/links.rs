@@ -86,6 +86,13 @@ impl Links {
         self.update(from, |link| link.called_at = Some(Instant::now()));
     }
 
+    /// Returns false after a failed test, and while one hangs.
+    pub(super) fn has_just_passed(&self, to: u64) -> bool {
+        let passed_at =
+            self.0.lock().get(&to).filter(|link| link.error.is_none()).and_then(|link| link.passed_at);
+        passed_at.is_some_and(|at| at.elapsed() < 2 * PROOF_INTERVAL)
+    }
+
     pub(super) fn round_trip(&self, to: u64) -> Duration {
         self.0.lock().get(&to).map(Link::round_trip).unwrap_or_default()
     }

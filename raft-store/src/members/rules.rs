@@ -348,13 +348,17 @@ fn has_sound_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSe
 }
 
 /// Picks the next leader: the reachable voter with the most complete log, excluding this node and removed
-/// members.
+/// members. One that does not keep up comes last, because it would stop all changes until it steps down.
 pub fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u64> {
     let can_lead =
         |id: &u64| *id != observed.me && !observed.removed.contains(id) && is_reachable(observed, rules, *id);
     let lag = |id: &u64| observed.peers.get(id).map_or(u64::MAX, |peer| peer.behind);
 
-    observed.voters().into_iter().filter(can_lead).min_by_key(|id| (lag(id), *id))
+    observed
+        .voters()
+        .into_iter()
+        .filter(can_lead)
+        .min_by_key(|id| (!is_sound(observed, rules, *id), lag(id), *id))
 }
 
 /// Returns why removing the member now would leave the cluster without a quorum. None if the removal is safe.

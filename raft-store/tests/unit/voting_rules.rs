@@ -130,6 +130,17 @@ fn no_removal_leaves_the_majority_to_a_voter_that_trails() {
 }
 
 #[test]
+fn voter_that_does_not_keep_up_leads_only_if_no_other_can() {
+    let mut observed = observed(&well(&[1, 2, 3]), &[]);
+    observed.peers.entry(2).and_modify(|peer| peer.keeps_up = false);
+    observed.peers.entry(3).and_modify(|peer| peer.behind = 1);
+    assert_eq!(successor(&observed, &rules()), Some(3));
+
+    observed.peers.insert(3, peer(3, Is::Silent));
+    assert_eq!(successor(&observed, &rules()), Some(2));
+}
+
+#[test]
 fn new_leader_changes_no_voters_until_it_knows_who_answers() {
     let mut observed = observed(&well(&[1, 2, 3]), &[]);
     observed.removed.insert(2);

@@ -43,15 +43,25 @@ async fn restart_sound_peers(cluster: &mut Cluster) {
         change_setting(cluster, other, "during a restart").await;
         cluster.start_node(peer);
         until("the peer is ready again", async || cluster.nodes[peer].try_get("/readyz").await).await;
+        until("the leader knows that the peer has the log", async || {
+            let members = cluster.nodes[peer].try_get("/v1/cluster/members").await?;
+            let name = cluster.nodes[peer].name.as_str();
+            members["items"]
+                .as_array()?
+                .iter()
+                .find(|one| one["name"] == name && one["behind"] == 0)
+                .map(drop)
+        })
+        .await;
     }
 }
 
-async fn operate_during(fault: impl FnOnce(&mut Cluster)) {
+async fn operate_during(fault: impl AsyncFnOnce(&mut Cluster)) {
     let plan = Plan { signs: true, wires: true, shim: true, ..Plan::fake(5) }.patient();
     let mut cluster = Cluster::start_with(&plan).await;
     cluster.agreed().await;
     cluster.let_lead(SIGNER).await;
-    fault(&mut cluster);
+    fault(&mut cluster).await;
 
     change_setting(&cluster, SIGNER, "after the fault").await;
     restart_sound_peers(&mut cluster).await;
@@ -94,19 +104,23 @@ macro_rules! faults {
 }
 
 faults! {
-    changes_go_on_with_a_dead_peer: |cluster| cluster.nodes[FAULTY].kill(),
-    changes_go_on_with_a_frozen_peer: |cluster| cluster.nodes[FAULTY].signal(Signal::STOP),
-    changes_go_on_with_a_split: |cluster| cluster.cut(&both_ways()),
-    changes_go_on_with_a_one_way_link: |cluster| cluster.cut(&TO_FAULTY),
-    changes_go_on_with_lost_large_packets: |cluster| cluster.wires().lose_large_packets(&both_ways()),
-    changes_go_on_with_a_link_of_one_mbit: |cluster| {
+    changes_go_on_with_a_dead_peer: async |cluster| cluster.nodes[FAULTY].kill(),
+    changes_go_on_with_a_frozen_peer: async |cluster| cluster.nodes[FAULTY].signal(Signal::STOP),
+    changes_go_on_with_a_split: async |cluster| cluster.cut(&both_ways()),
+    changes_go_on_with_a_one_way_link: async |cluster| cluster.cut(&TO_FAULTY),
+    changes_go_on_with_lost_large_packets: async |cluster| {
+        cluster.wires().lose_large_packets(&both_ways());
+        // Until a large message has been lost, nobody can know that this peer must not lead.
+        cluster.nodes[SIGNER].health_with(&cluster.nodes[FAULTY].name).await;
+    },
+    changes_go_on_with_a_link_of_one_mbit: async |cluster| {
         degrade(cluster, LinkQuality { bytes_per_second: Some(125_000), ..LinkQuality::default() });
     },
-    changes_go_on_with_a_slow_and_lossy_link: |cluster| {
+    changes_go_on_with_a_slow_and_lossy_link: async |cluster| {
         let delay = Duration::from_millis(80);
         degrade(cluster, LinkQuality { delay, jitter: delay, bytes_per_second: None, stalls: 20, breaks: 5 });
     },
-    changes_go_on_with_a_slow_disk: |cluster| shim(cluster).sync_takes(Duration::from_millis(1500)),
-    changes_go_on_with_a_stalled_disk: |cluster| shim(cluster).stall_syncs(),
-    changes_go_on_with_a_far_clock: |cluster| shim(cluster).clock_is_ahead(3_600_000),
+    changes_go_on_with_a_slow_disk: async |cluster| shim(cluster).sync_takes(Duration::from_millis(1500)),
+    changes_go_on_with_a_stalled_disk: async |cluster| shim(cluster).stall_syncs(),
+    changes_go_on_with_a_far_clock: async |cluster| shim(cluster).clock_is_ahead(3_600_000),
 }
