@@ -41,7 +41,7 @@ impl Writer<'_> {
         } else if self.plan.listed[key].keys().any(|field| field == "server" || field == "format") {
             return Err(Problem::invalid("mail", "a webhook has no addresses; set mail = []"));
         } else if self.is_mail_only_in_copy() {
-            Some(NotificationTarget::Mail { to: input.mail.iter().cloned().collect() })
+            Some(NotificationTarget::Mail { to: input.mail.clone() })
         } else if self.call.api.notify.mailer.get().is_none() {
             self.report_missing(
                 key,
