@@ -136,8 +136,9 @@ impl History {
         self.announce(&request, action).await;
         self.judge_request(&request);
 
-        let is_approved =
-            request.head.tree.cover.is_none() && self.random.random() && self.node.approve(&request.head.id);
+        // Hidden workflows look like dropped ones, and no approval may make them green.
+        let tries_approval = request.head.tree.cover.is_some() || self.random.random();
+        let is_approved = tries_approval && self.node.approve(&request.head.id);
         let request = PullRequest { is_approved: request.is_approved || is_approved, ..request };
         if is_approved {
             println!("somebody approves");
