@@ -98,7 +98,7 @@ async fn start_on(
     let mirrors = Mirrors::new(dir.join("mirrors"), Duration::from_secs(20));
     let plan = NodePlan::new(node, 1);
     let options = Options {
-        default_image: String::new(),
+        images: attempt::ConfiguredImages::default().into(),
         devices: BTreeMap::new(),
         git_timeout: Duration::from_secs(20),
         public_url: String::new(),
@@ -108,8 +108,8 @@ async fn start_on(
     let runtimes = Runtimes::new(attempt::nodejs::Options {
         copies: None,
         directory: dir.join("provided"),
-        url: String::new(),
-        musl_url: String::new(),
+        url: String::new().into(),
+        musl_url: String::new().into(),
         cache: dir.join("runtimes"),
         timeout: Duration::from_secs(20),
     });

@@ -1,31 +1,31 @@
 //! Turns the configuration into the options of the Docker engine.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use containers::eviction::Budget;
 use containers::{DockerOptions, Reachable};
 
 use crate::config::Config;
+use crate::live_config::LiveConfig;
 
 pub(crate) fn reachable(config: &Config) -> Vec<Reachable> {
     // Skipping parse errors is safe here, because `Config::load` has already rejected invalid values.
     config.runner.reachable.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-pub(crate) fn docker_options(config: &Config, data: &Path) -> DockerOptions {
+pub(crate) fn docker_options(config: &Config, live: &Arc<LiveConfig>, data: &Path) -> DockerOptions {
     let user = &config.runner.user;
     let reachable = reachable(config);
-    let registries = config.runner.registries.clone().into_iter().map(|(host, one)| {
-        (host, containers::Registry { mirror: one.mirror, user: one.user, password_file: one.password_file })
-    });
     DockerOptions {
         pull_after: Duration::from_secs(config.runner.pull_after_seconds),
-        registries: registries.collect(),
+        registries: live.part(|now| registries(&now.config)),
         user: (!user.is_empty()).then(|| user.clone()),
         reachable: (!reachable.contains(&Reachable::Everything)).then_some(reachable),
         network_guard: config.runner.network_guard.then(|| data.join("network-guard")),
-        own_images: config.runner.images.values().chain([&config.runner.default_image]).cloned().collect(),
+        own_images: live.part(|now| own_images(&now.config)),
         engine_capabilities: config.runner.engine_capabilities.clone(),
         private_images: Some(data.join("private-images")),
         confirmations: Some(data.join("confirmed-images")),
@@ -34,6 +34,17 @@ pub(crate) fn docker_options(config: &Config, data: &Path) -> DockerOptions {
         budget: disk_budget(config),
         ..DockerOptions::default()
     }
+}
+
+pub(crate) fn registries(config: &Config) -> BTreeMap<String, containers::Registry> {
+    let all = config.runner.registries.clone().into_iter().map(|(host, one)| {
+        (host, containers::Registry { mirror: one.mirror, user: one.user, password_file: one.password_file })
+    });
+    all.collect()
+}
+
+fn own_images(Config { runner, .. }: &Config) -> Vec<String> {
+    runner.images.values().chain([&runner.default_image]).cloned().collect()
 }
 
 pub(crate) fn disk_budget(config: &Config) -> Budget {

@@ -3,6 +3,7 @@
 //! It is a library only so that tests can use its parts. The binary is `troupe`.
 
 mod admin_socket;
+mod attempt_options;
 mod backups;
 pub mod cli;
 pub mod config;

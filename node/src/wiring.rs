@@ -11,8 +11,6 @@ use actors::root::{self, ActorDependencies, Handle};
 use actors::runner::{WorkflowSources, reaper};
 use actors::shells::ShellsAndStorage;
 use actors::{bulk, gateway, queue, runner};
-use attempt::PublishedActions;
-use attempt::nodejs::Runtimes;
 use attempt::{self, LocalPeer, PeerServices};
 use common::live::Live;
 use common::tasks::TaskBoard;
@@ -25,7 +23,6 @@ use domain::{
 };
 use executors::{Backend, ContainerWork, DriverOptions};
 use expansion::isolation::Isolation;
-use expansion::published::ActionRules;
 use forge_api::ForgeClient;
 use forge_api::github::App;
 use git::Mirrors;
@@ -36,33 +33,26 @@ use replication::bulk::{Client, Peers, WorkerLinks};
 use runner_image::{ImageServices, RunnerImages};
 use secrets::{SigningKey, Vault};
 use state_machine::NodeRegistration;
-use storage::artifacts::Limits;
 use storage::blobs::Blobs;
-use storage::caches;
 use storage::logs::LogStore;
 use tokio::sync::mpsc;
 use transport::{Dialer, Identity, Link};
 use workers::{LocalServices, Uplink};
 
+use crate::attempt_options::{attempt_options, published_actions};
 use crate::config::{self, Config};
 use crate::disk_fitness::{self, InitInstaller};
 use crate::driver;
-use crate::engine_options::{disk_budget, docker_options, reachable};
+use crate::engine_options::docker_options;
+use crate::live_config::LiveConfig;
 use crate::proofs;
 use crate::server::Services;
 use api::health::obstacles::FirewallKeeper;
 
 /// Timeout for one git command. Long enough to fetch a large repository.
-const GIT_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const GIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time limit for another node to answer a request for a blob or log.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for downloading one Node.js release.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Maximum number of files, directories and links in one cache.
-const MAX_CACHE_ENTRIES: u64 = 500_000;
-/// Maximum ratio of a cache's unpacked size to its archive size. Guards against decompression bombs.
-const MAX_CACHE_RATIO: u64 = 1000;
 
 /// An error that prevents a node's actors from starting.
 #[derive(Debug, thiserror::Error)]
@@ -95,6 +85,7 @@ pub(crate) struct NodeContext {
     pub(crate) access: ClusterAccess,
     pub(crate) tasks: TaskBoard,
     pub(crate) services: Services,
+    pub(crate) live: Arc<LiveConfig>,
 }
 
 pub(crate) enum ClusterAccess {
@@ -110,7 +101,6 @@ pub(crate) struct PeerAccess {
     pub(crate) bulk: mpsc::Receiver<Link>,
     /// Also has the keys for secrets.
     pub(crate) notify: notify::Settings,
-    pub(crate) bucket: Live<Option<Bucket>>,
 }
 
 /// The running actors, and what the rest of the node shares with them.
@@ -129,7 +119,7 @@ pub(crate) async fn start(
     context: NodeContext,
     program: &Path,
 ) -> Result<RunningActors, Error> {
-    let NodeContext { node, boot, name, http_addr, fitness, access, tasks, services } = context;
+    let NodeContext { node, boot, name, http_addr, fitness, access, tasks, services, live } = context;
     // Docker mounts directories only by absolute path.
     let data = std::path::absolute(&config.node.data_dir)
         .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
@@ -148,11 +138,7 @@ pub(crate) async fn start(
         }
         ClusterAccess::Worker(uplink) => (uplink.clone(), uplink.clone(), mirrors.with_relay(uplink.clone())),
     };
-    let bucket = match &access {
-        ClusterAccess::Peer(peer) => peer.bucket.clone(),
-        // Only peers reach the bucket.
-        ClusterAccess::Worker(_) => None.into(),
-    };
+    let bucket = live.part(|now| now.bucket.clone());
     let storage = cluster_storage(config, node, &replica, peers, bucket, &data, tasks.clone());
     // A local run's cluster ends with the run.
     let copies = (!config.image.is_for_local_run).then(|| attempt::DownloadCopies(storage.clone()));
@@ -168,9 +154,8 @@ pub(crate) async fn start(
             Backend::Driver(DriverOptions { driver, reuses_machines: config.driver.reuses_machines })
         }
         (None, config::Executor::Docker) => {
-            let replica = Arc::clone(&replica);
-            let stored_mirrors = Live::new(move || replica.state().stored_mirrors());
-            let options = containers::DockerOptions { stored_mirrors, ..docker_options(config, &data) };
+            let options =
+                containers::DockerOptions { tasks: tasks.clone(), ..docker_options(config, &live, &data) };
             let engine = DockerEngine::connect_with(node, init.path(), options)?;
             Backend::Engine(Arc::new(engine))
         }
@@ -183,20 +168,20 @@ pub(crate) async fn start(
     let fitness =
         driver.into_iter().fold(fitness, |fitness, driver| driver::watch(fitness, driver, &services));
     let traits = node_traits(config, &attempts)?;
-    let images = backend.engine().and_then(|engine| runner_images(config, &traits, engine, &storage));
+    let images = backend.engine().and_then(|engine| runner_images(config, &live, &traits, engine, &storage));
     let peer: Arc<dyn PeerServices> = match &access {
         ClusterAccess::Peer(peer) => Arc::new(local_peer(config, &storage, &peer.notify)?),
         ClusterAccess::Worker(uplink) => uplink.clone(),
     };
     let work = ContainerWork::new(
-        attempt_options(config, node, name.clone(), attempts.clone()),
+        attempt_options(config, &live, node, name.clone(), attempts.clone()),
         storage.clone(),
         backend,
         mirrors.clone(),
         peer,
     );
     let work = images.into_iter().fold(work, ContainerWork::with_runner_images);
-    let published = published_actions(&config.actions, &data, program, copies);
+    let published = published_actions(&config.actions, &live, &data, program, copies);
     let work = work.with_published_actions(published.clone());
     let fitness = disk_fitness::add(fitness, init.clone(), (config.node.slots > 0).then(|| work.clone()));
     services.add("init installer", move || init.clone().finish());
@@ -312,6 +297,7 @@ fn watch_engine(
 /// Returns `None` if jobs run as plain processes.
 fn runner_images(
     config: &Config,
+    live: &Arc<LiveConfig>,
     traits: &NodeProperties,
     executor: &Arc<dyn ContainerEngine>,
     storage: &ClusterStorage,
@@ -319,7 +305,7 @@ fn runner_images(
     executor.image_builder()?;
     let user = &config.runner.user;
     Some(RunnerImages::new(ImageServices {
-        settings: config.image.settings(),
+        settings: live.part(|now| now.config.image.settings()),
         arch: traits.attributes.get("arch").map_or("", String::as_str).into(),
         owner: (!user.is_empty() && !user.starts_with("0:")).then(|| user.clone()),
         is_shared: !config.image.is_for_local_run,
@@ -395,83 +381,10 @@ pub(crate) fn github_app(config: &config::GithubApp) -> Result<Option<App>, Erro
     Ok(Some(App::new(client, config.api_url.clone(), config.id.clone(), key)))
 }
 
-/// Sets up the rules and Node.js runtimes for running actions from other repositories.
-fn published_actions(
-    config: &config::Actions,
-    data: &Path,
-    program: &Path,
-    copies: Option<attempt::DownloadCopies>,
-) -> PublishedActions {
-    // Released versions start with such a pattern, so it is no error.
-    if let Some(pattern) = domain::AllowedActions::malformed_pattern(&config.allowed) {
-        tracing::warn!("correct {pattern:?} in actions.allowed: only OWNER/NAME and OWNER/* allow actions");
-    }
-    let rules = ActionRules {
-        source: config.source.clone(),
-        sources: config.sources.clone(),
-        allowed: config.allowed.clone(),
-        commits_only: config.commits_only,
-        prefer_javascript: config.prefer_javascript,
-    };
-    let runtimes = Runtimes::new(attempt::nodejs::Options {
-        directory: config.node_directory.clone(),
-        url: config.node_url.clone(),
-        musl_url: config.node_musl_url.clone(),
-        cache: data.join("runtimes"),
-        timeout: DOWNLOAD_TIMEOUT,
-        copies,
-    });
-    PublishedActions {
-        rules: Arc::new(rules),
-        runtimes: Arc::new(runtimes),
-        isolation: Isolation::in_children(program),
-    }
-}
-
 /// Returns the runner's heartbeat interval: a tenth of the lease, within 50 ms to 2 s. Several heartbeats can
 /// then be lost before the lease expires.
 fn heartbeat_interval(config: &Config) -> Duration {
     Duration::from_millis((config.leases.node_ms / 10).clamp(50, 2000))
-}
-
-fn attempt_options(
-    config: &Config,
-    node: NodeId,
-    name: NodeName,
-    attempts: std::path::PathBuf,
-) -> attempt::Options {
-    attempt::Options {
-        node,
-        name,
-        attempts,
-        budget: disk_budget(config),
-        retention: config.queue.retention(),
-        default_image: config.runner.default_image.clone(),
-        engine_image: config.runner.engine_image.clone(),
-        reachable: reachable(config),
-        mirror_urls: config.mirror_urls(),
-        images: config.runner.images.clone(),
-        devices: config.node.device_kinds(),
-        grace: Duration::from_millis(config.runner.grace_ms),
-        pids: config.runner.pids,
-        git_timeout: GIT_TIMEOUT,
-        artifacts: Limits { files: config.artifacts.files, bytes: config.artifacts.artifact_mib << 20 },
-        artifacts_quota: Some(config.artifacts.repository_mib << 20).filter(|bytes| *bytes > 0),
-        cache: caches::Limits {
-            entries: MAX_CACHE_ENTRIES,
-            bytes: config.caches.cache_mib << 20,
-            ratio: MAX_CACHE_RATIO,
-        },
-        caches_bytes: config.caches.repository_mib << 20,
-        public_url: config.http.public_url.trim_end_matches('/').to_owned(),
-        snapshot_lifetime: Duration::from_secs(config.caches.snapshot_seconds),
-        is_for_local_run: config.image.is_for_local_run,
-        preparation: attempt::Preparation {
-            spares_bytes: config.runner.spares_mib << 20,
-            warm_containers: config.runner.warm_containers.into(),
-            slots: config.node.slots.into(),
-        },
-    }
 }
 
 fn node_traits(Config { node, driver, .. }: &Config, attempts: &Path) -> Result<NodeProperties, Error> {

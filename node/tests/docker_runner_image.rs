@@ -329,3 +329,26 @@ jobs:
     assert_eq!(first[3..], ["token: none", "Docker: none"]);
     project.stop().await;
 }
+
+#[tokio::test]
+async fn stored_settings_of_images_reach_a_running_worker() {
+    let [broken, working] = [FAILING_SCRIPTS, WORKING_SCRIPTS].map(Base::new);
+    let project = Project::start(WHOAMI, |config| {
+        broken.configure(config);
+        config.node.slots = 0;
+    });
+    let project = project.await;
+    let team = &project.team;
+    let worker = team.node.add_worker("worker", |config| config.node.slots = 1).await;
+    team.push(MAIN).await.says(0, "cannot reach the mirror");
+
+    team.set(&format!("cluster set image.base={} image.packages=jq,zip", working.name)).await;
+    project.commit("src/code", "code-2");
+    assert_eq!(line(&project.push().await, "got"), "runner ubuntu24 jq zip");
+
+    team.set("cluster set runner.images=ubuntu-latest=troupe/busybox:local").await;
+    project.commit("src/code", "code-3");
+    project.push().await.says(0, "got root");
+    worker.stop().await;
+    project.stop().await;
+}

@@ -88,9 +88,7 @@ jobs:
     let proxy = CompanyProxy::start(server).unwrap();
     let behind_proxy = |url: &str| format!("https://{HOST}{}", url::Url::parse(url).unwrap().path());
     let url = proxy.url();
-    let ca_file = machine.path("company.pem");
-    let settings =
-        format!("[network]\nproxy = {url:?}\nno_proxy = ['*.corp.example']\nca_file = {ca_file:?}\n");
+    let settings = format!("[network]\nproxy = {url:?}\nno_proxy = ['*.corp.example']\n");
     std::fs::write(machine.path("troupe.toml"), settings).unwrap();
     machine.start("init").await;
 
@@ -101,6 +99,14 @@ jobs:
     );
     let added = machine.run(&format!("repo add team/demo {} {statuses}", behind_proxy(&git.url()))).await;
     assert_eq!(added.code, 0, "{}", added.stderr);
+    let untrusted = machine.run("repo check team/demo").await;
+    assert!(untrusted.code != 0 && untrusted.text().contains("certificate"), "{}", untrusted.text());
+
+    // People save the key in the same file.
+    let with_key = machine.read("company.key") + &machine.read("company.pem");
+    std::fs::write(machine.path("both.pem"), with_key.replace('\n', "\r\n")).unwrap();
+    let stored = machine.run("cluster set --file network.cas=both.pem --json").await;
+    assert_eq!(stored.json()["items"][0]["value"], machine.read("company.pem"));
     let checked = machine.run("repo check team/demo").await;
     assert_eq!(checked.code, 0, "{}{}", checked.text(), checked.stderr);
     let dispatched = machine.run("dispatch team/demo ci.yml").await;
@@ -113,6 +119,15 @@ jobs:
         requests.len() >= 3 && requests.iter().all(|line| line.starts_with(&format!("CONNECT {HOST}:443 "))),
         "{requests:?}"
     );
+    assert_eq!(machine.run("cluster unset network.cas").await.code, 0);
+    assert_ne!(machine.run("repo check team/demo").await.code, 0);
+    machine.kill().await;
+
+    let ca_file = format!("[network]\nca_file = {:?}", machine.path("company.pem"));
+    std::fs::write(machine.path("troupe.toml"), machine.read("troupe.toml").replace("[network]", &ca_file))
+        .unwrap();
+    machine.start("init").await;
+    assert_eq!(machine.run("repo check team/demo").await.code, 0);
     machine.kill().await;
 
     let settings = machine.read("troupe.toml").replace("company.pem", "company.key");

@@ -6,6 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Plan};
 
+use crate::init_and_join::Machine;
 use crate::support::TROUPE;
 use crate::trust_support::Team;
 
@@ -61,8 +62,11 @@ async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
 
     until("the forge has a status", async || forge.statuses().pop()).await;
     let list = async |path| cluster.nodes[1].get(path).await["items"].as_array().cloned().unwrap();
+    // The leader may add a delivery of the same commit that only reads the triggers.
+    let are_expanded = async || list("/v1/deliveries").await.iter().all(|one| one["state"] == "expanded");
     until("the push has a run", async || list("/v1/runs").await.pop()).await;
-    assert_eq!(list("/v1/deliveries").await.iter().filter(|one| one["commit"] == commit).count(), 1);
+    until("all deliveries are expanded", async || are_expanded().await.then_some(())).await;
+    assert_eq!(list("/v1/runs").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,12 +91,21 @@ async fn app_follows_the_peers_and_health_says_what_sign_in_depends_on() {
     put(&cluster, "/v1/connections/forge", json!({ "sign_in_urls": all })).await;
     cluster.nodes[1].health_with("1 more voter may fail").await;
 
-    cluster.nodes[0].kill();
-    let commit = git.commit("change", "").unwrap();
-    assert_eq!(forge.push(id, "main", &commit, "ann").unwrap(), [0]);
-    until("the commit has a check", async || forge.check_runs().into_iter().find(|one| one.commit == commit))
-        .await;
-    assert!(sign_in_target(&cluster, 1).await.starts_with(&forge.url()));
+    for peer in 0..3 {
+        cluster.nodes[peer].kill();
+        let commit = git.commit("change", &peer.to_string()).unwrap();
+        let pushed_at = std::time::Instant::now();
+        let codes = forge.push(id, "main", &commit, "ann").unwrap();
+        let check = async || forge.check_runs().into_iter().find(|one| one.commit == commit);
+        until("the commit has a check", check).await;
+        println!("node-{} is dead: webhook {codes:?}, first check after {:?}", peer + 1, pushed_at.elapsed());
+
+        let other = (peer + 1) % 3;
+        assert!(peer > 0 || codes == [0], "the first webhook goes to the dead peer");
+        assert!(sign_in_target(&cluster, other).await.starts_with(&forge.url()));
+        cluster.start_node(peer);
+        cluster.nodes[other].health_with("1 more voter may fail").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,6 +172,9 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
         ("cluster unset storage.bucket", "only copies"),
         ("cluster set queue.log_days=many", "whole number"),
         ("cluster set runner.mirrors=hub.example.com", "REGISTRY=MIRROR"),
+        ("cluster set network.cas=/etc/ca.pem", "--file network.cas=FILE"),
+        ("cluster set image.apt_mirror=mirror.example.com", "http or https URL"),
+        ("cluster set actions.sources=acme=https://me:secret@example.com", "has a login"),
         ("cluster set backup.keep=0", "1 to 1000"),
         ("cluster set raft.election_ms=900", "each node's file"),
         ("cluster set mail.url=mail.example.com", "smtps://"),
@@ -167,10 +183,18 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
         assert!(refused.code != 0 && refused.stderr.contains(cause), "{words}: {}", refused.text());
     }
 
-    team.set("cluster set runner.mirrors=docker.io=127.0.0.1:1/hub").await;
-    assert_eq!(team.node.store().state().stored_mirrors()["docker.io"], "127.0.0.1:1/hub");
-    team.set("cluster unset runner.mirrors").await;
-    assert!(team.node.store().state().stored_mirrors().is_empty());
+    for (name, typed, shown) in [
+        ("runner.mirrors", "docker.io=127.0.0.1:1/hub", "docker.io=127.0.0.1:1/hub"),
+        ("runner.images", "b.1=two:2,a=one", "a=one, b.1=two:2"),
+        ("image.packages", "graphviz,jq", r#"["graphviz", "jq"]"#),
+        ("image.bases", "ubuntu-22.04=own:22", r#"{ "ubuntu-22.04" = "own:22" }"#),
+        ("image.refresh_days", "30", "30"),
+    ] {
+        let answer = team.set(&format!("cluster set {name}={typed}")).await;
+        assert!(answer.contains(shown) && answer.contains("stored"), "{answer}");
+        assert!(team.set("cluster config").await.contains(shown));
+        assert!(!team.set(&format!("cluster unset {name}")).await.contains(shown));
+    }
 
     let shown = [team.set("cluster config").await, team.text("/v1/audit").await].concat();
     assert!(shown.contains("storage.bucket_options=***"), "{shown}");
@@ -185,4 +209,41 @@ async fn stored_setting_applies_while_a_peer_is_dead() {
     cluster.leader().await;
     put(&cluster, "/v1/cluster/config", json!({ "set": { "storage.replicas": "1" } })).await;
     assert_eq!(cluster.nodes[1].get("/v1/storage").await["replicas"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_becomes_three_with_mail_a_bucket_and_an_address_without_an_editor_or_a_restart() {
+    let mut machines = [1, 2, 3].map(Machine::new);
+    let tokens = machines[0].start("init --name n1").await["join_tokens"].take();
+    for number in [1, 2] {
+        let token = tokens[number - 1].as_str().unwrap();
+        machines[number].start(&format!("join {token} --name n{}", number + 1)).await;
+    }
+    let first = &machines[0];
+    let output = async |words: &str| {
+        let done = first.run(words).await;
+        assert_eq!(done.code, 0, "{words}: {}", done.stderr);
+        done.text()
+    };
+
+    let mail = fixtures::MailServer::start().unwrap();
+    let bucket = fixtures::BucketServer::gcs().unwrap();
+    std::fs::write(first.path("options"), toml::to_string(&bucket.options).unwrap()).unwrap();
+    output(&format!("cluster set mail.url={} mail.from=ci@example.com", mail.url())).await;
+    output(&format!("cluster set storage.bucket={} --file storage.bucket_options=options", bucket.url)).await;
+    output("cluster set http.public_url=https://ci.example.com").await;
+    output("notify add all --mail ann@example.com").await;
+
+    output(&format!("notify test all --addr http://{}:7070", machines[2].ip)).await;
+    assert!(format!("{:?}", mail.received(1).unwrap()).contains("https://ci.example.com"));
+    output("submit --require name==n2 --follow echo").await;
+    let list = format!("{}/output?list-type=2&prefix=ci", bucket.options["endpoint"]);
+    until("the log is in the bucket", async || {
+        let request = reqwest::Client::new().get(&list).bearer_auth(&bucket.options["bearer_token"]);
+        request.send().await.unwrap().text().await.unwrap().contains("<Key>").then_some(())
+    })
+    .await;
+    for machine in &mut machines {
+        machine.kill().await;
+    }
 }

@@ -123,6 +123,10 @@ impl Reader {
         }
     }
 
+    pub(crate) fn knows(self, row: &crate::view::Row) -> bool {
+        self.release >= Release::SEVENTH || !matches!(row, crate::view::Row::StoredConfig(..))
+    }
+
     /// Runs `encode`, which then writes only the fields that the worker knows.
     pub(crate) fn with_known_fields<R>(self, encode: impl FnOnce() -> R) -> R {
         domain::without_fields_after(self.format, encode)

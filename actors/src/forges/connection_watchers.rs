@@ -51,7 +51,7 @@ pub(crate) async fn run(leader: LeaderContext, stop: CancellationToken) -> Resul
             let connector = leader.connector.clone();
             let board = leader.tasks().clone();
             let gateway = leader.gateway.clone();
-            let linked = Arc::new(move || gateway.peers_up());
+            let linked = common::live::Live::new(move || gateway.peers_up());
             let watcher =
                 connector.watch(name.clone(), connection.version, leader.options.missed_every, board, linked);
             entry.insert(running.spawn(watcher));

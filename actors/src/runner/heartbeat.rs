@@ -187,7 +187,7 @@ fn extend_lease(context: &RunnerContext, sent: Instant, lease: Duration) {
         tracing::warn!(
             ?lease,
             ?margin,
-            "ignoring a lease shorter than its margin: this machine may be stalled or its clock slow"
+            "ignoring a lease shorter than its margin: the leader may lack a majority, or this machine may be stalled"
         );
         return;
     }

@@ -144,19 +144,11 @@ async fn compact_regularly(leader: &LeaderContext) -> Infallible {
     }
 }
 
-/// Returns how long statements are kept: as long as any member asks for, and at least as long as runs. None
-/// if nothing may be deleted, because the members have not agreed on these times.
+/// Returns how long statements are kept, which is at least as long as runs. None if nothing may be deleted, because
+/// the peers do not agree on these times.
 fn statement_retention(state: &ClusterState, options: &Options) -> Option<Duration> {
-    if !state.is_agreed_for_deletion(&PROVENANCE_DAYS) {
-        return None;
-    }
-
     let of_runs = Duration::from_millis(options.retention.agreed_in(state).run_millis?);
-    let days = state.safe_setting(&PROVENANCE_DAYS, 0);
-    let own = if state.stored_setting(&PROVENANCE_DAYS).is_some() {
-        Duration::ZERO
-    } else {
-        options.statement_retention
-    };
-    Some(Duration::from_secs(days.saturating_mul(DAY_SECONDS)).max(own).max(of_runs))
+    let seconds = options.statement_retention.as_secs();
+    let days = state.setting_for_deletion(&PROVENANCE_DAYS, seconds.div_ceil(DAY_SECONDS))?;
+    Some(Duration::from_secs(days.saturating_mul(DAY_SECONDS)).max(of_runs))
 }

@@ -1,7 +1,6 @@
 //! Nodes without actors that share one replicated state. Tests start attempts on them directly, as processes or in
 //! containers.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 use std::sync::Arc;
@@ -99,12 +98,14 @@ impl NodePlan {
             node: self.registration.node,
             name: "n1".parse().unwrap(),
             attempts: dir.join("attempts"),
-            default_image: "troupe/busybox:local".to_owned(),
+            images: attempt::ConfiguredImages {
+                default: "troupe/busybox:local".to_owned(),
+                ..Default::default()
+            }
+            .into(),
             devices: [("null".into(), DeviceKind { devices, forks: false })].into(),
-            engine_image: String::new(),
             reachable: Vec::new(),
-            mirror_urls: Vec::new(),
-            images: BTreeMap::new(),
+            mirror_urls: Vec::new().into(),
             grace: self.grace,
             pids: 64,
             // Longer than any test waits, so that no test depends on this timeout.

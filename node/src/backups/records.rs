@@ -17,9 +17,9 @@ pub(super) struct BackupRecords {
 }
 
 impl BackupRecords {
-    /// Unless one is stored, the largest value of any peer holds, so that a mistake on one deletes nothing.
     pub(super) fn keep(&self) -> usize {
-        self.store.state().safe_setting(&settings::BACKUP_KEEP, self.keep) as usize
+        let keep = self.store.state().setting_for_deletion(&settings::BACKUP_KEEP, self.keep);
+        keep.map_or(usize::MAX, |keep| keep as usize)
     }
 
     pub(super) fn on_record(&self, place: CopyLocation) -> BackupFolder {

@@ -128,11 +128,10 @@ impl RestorePlan {
         let complete = survivors.blobs.clone();
         let data = &config.node.data_dir;
         survivors.add_disk(state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-        let unlisted_bucket =
-            list_bucket(state, &crate::live_config::with_stored(config, state, vault).config)
-                .await
-                .map(|found| survivors.in_bucket = found)
-                .err();
+        let unlisted_bucket = list_bucket(state, &with_stored(config, state, vault))
+            .await
+            .map(|found| survivors.in_bucket = found)
+            .err();
         let at = api::now();
         let run_number_gaps = match choices.run_number_gap {
             Some(gap) => RunNumberGaps::fixed(gap.into()),
@@ -244,6 +243,11 @@ impl RestorePlan {
     }
 }
 
+/// As in a running node, the file applies alone if the stored values do not fit it.
+fn with_stored(config: &Config, state: &ClusterState, vault: &Vault) -> Config {
+    crate::live_config::with_stored(config, state, vault).unwrap_or_else(|_| config.clone())
+}
+
 /// Lists the blobs in the old cluster's bucket for output. Returns None if there is no such bucket.
 async fn list_bucket(
     state: &ClusterState,
@@ -266,7 +270,7 @@ async fn list_bucket(
 /// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
 /// immediately, so it would delete restored runs on its first start.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
-    let own = crate::live_config::with_stored(config, state, &Vault::default()).config.shared_values();
+    let own = with_stored(config, state, &Vault::default()).shared_values();
     // No log has outlived its run, even if the old cluster's time for logs is longer.
     let old_run_days = match state.settings.get(&RETENTION_HOURS.name.into()) {
         Some(Value::Number(hours)) => hours.div_ceil(24),
@@ -286,7 +290,7 @@ pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(
 
 /// Lists the settings that the old cluster had agreed on, and for which this node has other values.
 fn other_settings(state: &ClusterState, config: &Config) -> Vec<String> {
-    let own = crate::live_config::with_stored(config, state, &Vault::default()).config.shared_values();
+    let own = with_stored(config, state, &Vault::default()).shared_values();
     let others = state.settings.iter().filter(|(name, old)| own.get(*name).is_some_and(|own| own != *old));
     others.map(|(name, old)| format!("{name} = {old}")).collect()
 }

@@ -71,25 +71,25 @@ pub struct Config {
     pub runner: Runner,
     /// Runs jobs on Windows, macOS, FreeBSD or virtual machines in place of containers.
     pub driver: Driver,
-    /// The runner images, which the cluster builds for jobs that name no image. Use the same on all nodes.
+    /// The runner images, which the cluster builds for jobs that name no image.
     pub image: Image,
     /// Actions from other repositories, and the Node.js runtime for them.
     pub actions: Actions,
     /// A GitHub App, which issues a separate token (`github.token`) for each job.
     pub github_app: GithubApp,
-    /// The identity tokens of jobs (`id-token: write`). Use the same on all nodes.
+    /// The identity tokens of jobs (`id-token: write`).
     pub identity: Identity,
-    /// The mail server for notifications. Use the same on all nodes.
+    /// The mail server for notifications.
     pub mail: Mail,
-    /// Where logs, artifacts and caches are kept. Use the same on all nodes.
+    /// Where logs, artifacts and caches are kept.
     pub storage: Storage,
-    /// Scheduled backups of the cluster's state. Use the same on all nodes.
+    /// Scheduled backups of the cluster's state.
     pub backup: Backup,
-    /// Limits of artifacts. Use the same on all nodes.
+    /// Limits of artifacts.
     pub artifacts: Artifacts,
     /// Caches, which jobs keep for later jobs.
     pub caches: Caches,
-    /// Limits of the queue. Use the same on all nodes.
+    /// Limits of the queue.
     pub queue: Queue,
     /// How elastic pools get their machines.
     pub pools: Pools,
@@ -290,6 +290,7 @@ impl Config {
             );
         }
         self.image.check()?;
+        self.network.check()?;
         self.pools.check()?;
         self.check_worker()?;
         self.node.check_traits()

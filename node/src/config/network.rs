@@ -18,14 +18,41 @@ pub struct Network {
     pub no_proxy: Vec<String>,
     /// PEM file with CAs to trust beside those of the machine. Leave it empty to use `SSL_CERT_FILE` and `GIT_SSL_CAINFO`.
     pub ca_file: PathBuf,
+    /// More CAs, as the text of a PEM file. Store them for all nodes with `troupe cluster set --file network.cas=FILE`.
+    pub cas: String,
 }
 
 impl Network {
     /// Makes all outgoing calls of this process follow the settings.
     pub fn adopt(&self) -> Result<(), super::Error> {
-        let Self { proxy, no_proxy, ca_file } = self.clone();
+        let Self { proxy, no_proxy, ca_file, .. } = self.clone();
         let settings = NetworkSettings { proxy, no_proxy, ca_file };
         egress::Network::new(&settings, &|name| std::env::var(name).ok())?.adopt();
+
+        let cas = self.certificates();
+        egress::network().follow_cas(move || cas.clone());
         Ok(())
+    }
+
+    /// Returns `cas` without any other text.
+    pub(crate) fn certificates(&self) -> String {
+        egress::certificates_in(&self.cas).unwrap_or_default()
+    }
+
+    /// Returns the `cas` with which another machine trusts what this one's file names. Blocking.
+    pub(super) fn cas_for_others(&self) -> String {
+        let of_file = egress::read_certificates(&self.ca_file).unwrap_or_default();
+        of_file + &self.certificates()
+    }
+
+    pub(super) fn check(&self) -> Result<(), super::Error> {
+        if self.cas.is_empty() || !self.certificates().is_empty() {
+            return Ok(());
+        }
+
+        // The text may be a private key.
+        let found = "without a valid certificate".to_owned();
+        let expected = "the text of a PEM file; pass a file with --file network.cas=FILE".to_owned();
+        Err(super::Error::Invalid { field: domain::settings::CAS.name, found, expected })
     }
 }

@@ -101,11 +101,10 @@ pub struct Cluster {
     /// True to renew this node's certificate with `ca_key`, and to give that key and the key for secrets to
     /// machines that run `troupe join`. `troupe init` sets it.
     pub manages_keys: bool,
-    /// Maximum number of nodes that vote: 1, 3, 5 or 7. The others receive the log but do not vote. Use the
-    /// same on all nodes.
+    /// Maximum number of nodes that vote: 1, 3, 5 or 7. The others receive the log but do not vote.
     pub max_voters: usize,
     /// Milliseconds after which an unreachable voter is replaced by a node that can be reached, 1000 to
-    /// 604800000. Use the same on all nodes.
+    /// 604800000.
     pub dead_after_ms: u64,
 }
 
@@ -317,12 +316,12 @@ pub struct Actions {
     pub source: String,
     /// Base URLs to use instead of `source` for specific owners, such as a company's mirrors.
     pub sources: BTreeMap<String, String>,
-    /// Actions that may be used, as `OWNER/NAME` or `OWNER/*`; empty allows all. Use the same on all nodes.
+    /// Actions that may be used, as `OWNER/NAME` or `OWNER/*`; empty allows all.
     pub allowed: Vec<String>,
-    /// Whether workflows must pin actions to full commit ids. Use the same on all nodes.
+    /// Whether workflows must pin actions to full commit ids.
     pub commits_only: bool,
     /// Whether `actions/cache`, `actions/upload-artifact` and `actions/download-artifact` run as their
-    /// published JavaScript instead of the built-in versions. Use the same on all nodes.
+    /// published JavaScript instead of the built-in versions.
     pub prefer_javascript: bool,
     /// Directory with `node20/bin/node` and `node24/bin/node`, and with `node20-musl` and `node24-musl` for
     /// images like Alpine; empty means that Node.js is downloaded when an action first needs it.
@@ -383,7 +382,7 @@ impl Default for GithubApp {
 #[serde(default, deny_unknown_fields)]
 pub struct Caches {
     /// Maximum size of a repository's caches on all nodes together, in MiB, 1 to 16777216. Beyond that, the
-    /// least recently used are removed. Use the same on all nodes.
+    /// least recently used are removed.
     pub repository_mib: u64,
     /// Maximum size of the files in one cache before compression, in MiB, 1 to 16777216.
     pub cache_mib: u64,

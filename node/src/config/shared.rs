@@ -5,6 +5,18 @@ use domain::settings::{self, Setting, Values};
 
 use super::Config;
 
+/// The cluster can store these, but nodes may have different values in their files without a warning.
+pub(super) const UNANNOUNCED: [&str; 8] = [
+    "actions.node_musl_url",
+    "actions.node_url",
+    settings::ACTION_SOURCE.name,
+    settings::ACTION_SOURCES.name,
+    settings::CAS.name,
+    "runner.default_image",
+    "runner.engine_image",
+    "runner.images",
+];
+
 impl Config {
     /// Returns this node's values of the cluster-wide settings. Omits credentials, and file paths, which may
     /// differ between machines.
@@ -77,20 +89,13 @@ impl Config {
     /// providers are left out, because they need files of this machine.
     #[doc(hidden)]
     pub fn settings_for_new_nodes(&self) -> Result<String, toml::ser::Error> {
-        const MORE: [&str; 6] = [
-            "actions.source",
-            "actions.sources",
-            "backup.bucket_options",
-            "runner.default_image",
-            "runner.images",
-            "storage.bucket_options",
-        ];
-        let own = toml::Table::try_from(self)?;
+        let own = toml::Table::try_from(self.with_portable_cas())?;
         let defaults = toml::Table::try_from(Self::default())?;
         let shared = self.shared_settings();
         let mut chosen = toml::Table::new();
         let is_portable = |name: &&str| !name.starts_with("mail.") && !name.starts_with("pools.");
-        for name in shared.keys().map(|name| &**name).filter(is_portable).chain(MORE) {
+        let more = UNANNOUNCED.into_iter().chain(["backup.bucket_options", "storage.bucket_options"]);
+        for name in shared.keys().map(|name| &**name).filter(is_portable).chain(more) {
             if let Some(value) = setting(&own, name).filter(|value| Some(*value) != setting(&defaults, name))
             {
                 chosen.insert(name.to_owned(), value.clone());
@@ -104,11 +109,23 @@ impl Config {
         toml::to_string(&chosen)
     }
 
+    /// Copies the CAs of `network.ca_file` to `network.cas`, because another machine lacks that file.
+    pub(super) fn with_portable_cas(&self) -> Self {
+        let mut config = self.clone();
+        config.network.cas = self.network.cas_for_others();
+        config
+    }
+
+    /// Returns the mirror of each registry that has one.
+    pub(super) fn mirrors(&self) -> impl Iterator<Item = (&String, &String)> {
+        let all = self.runner.registries.iter().map(|(host, registry)| (host, &registry.mirror));
+        all.filter(|(_, mirror)| !mirror.is_empty())
+    }
+
     /// Returns `runner.registries` without the logins, whose files are on this machine.
     pub(super) fn registry_mirrors(&self) -> toml::Table {
-        let with_mirror = self.runner.registries.iter().filter(|(_, registry)| !registry.mirror.is_empty());
         let entry = |mirror: &str| toml::Table::from_iter([("mirror".to_owned(), mirror.into())]);
-        with_mirror.map(|(host, registry)| (host.clone(), entry(&registry.mirror).into())).collect()
+        self.mirrors().map(|(host, mirror)| (host.clone(), entry(mirror).into())).collect()
     }
 }
 

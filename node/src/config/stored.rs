@@ -1,19 +1,23 @@
 //! Lays the settings that the cluster has stored over a node's file (docs/adr/0108). Does no I/O of its own.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use cluster_state::Retention;
-use domain::settings::{ACTION_SOURCE, MIRRORS, Value, Values};
+use domain::settings::{CAS, Value, Values};
 use figment::Figment;
 use figment::providers::Serialized;
 
-use super::{Config, Error, extract};
+use super::shared::UNANNOUNCED;
+use super::{Config, Error, extract, setting};
 
 pub(crate) const MAIL_PASSWORD: &str = "mail.password";
+/// The mirrors of `runner.registries`, without its logins. Each is `REGISTRY=MIRROR`.
+const MIRRORS: &str = "runner.mirrors";
 /// These are sealed, and never shown.
 pub(crate) const SECRETS: [&str; 3] = ["backup.bucket_options", MAIL_PASSWORD, "storage.bucket_options"];
 /// A node needs these shared settings before it has the state, or cannot change them while it runs.
-const ONLY_IN_FILES: [&str; 4] = ["image.", "leases.", "pools.", "raft."];
+const ONLY_IN_FILES: [&str; 3] = ["leases.", "pools.", "raft."];
 
 /// Stored values by name. A secret is the text that was typed.
 pub(crate) type Overrides = BTreeMap<String, Value>;
@@ -25,62 +29,95 @@ pub(crate) fn is_only_in_files(name: &str) -> bool {
 impl Config {
     /// Returns the shared settings in the form that the cluster keeps, in which no 0 stands for a default.
     pub(crate) fn shared_values(&self) -> Values {
-        let with_mirror = self.runner.registries.iter().filter(|(_, registry)| !registry.mirror.is_empty());
-        let mirrors = with_mirror.map(|(host, registry)| format!("{host}={}", registry.mirror));
+        let own = toml::Table::try_from(self.clone().masked()).unwrap_or_default();
+        let unannounced = |name: &str| Some((name.into(), from_toml(setting(&own, name)?)));
 
         let mut values = Retention::fill_in(self.shared_settings());
-        values.extend([
-            ACTION_SOURCE.with(self.clone().masked().actions.source),
-            MIRRORS.with(mirrors.collect()),
-        ]);
+        values.extend(UNANNOUNCED.into_iter().filter_map(unannounced));
+        values.extend([CAS.with(self.network.certificates()), (MIRRORS.into(), pairs(self.mirrors()))]);
         values
     }
 
     pub(crate) fn with_overrides(&self, overrides: &Overrides) -> Result<Self, Error> {
-        // Figment merges tables, and the file's credentials must not mix with the stored ones.
-        let mut base = self.clone();
-        if overrides.contains_key("backup.bucket_options") {
-            base.backup.bucket_options.clear();
-        }
-        if overrides.contains_key("storage.bucket_options") {
-            base.storage.bucket_options.clear();
-        }
-
-        let mut sources = Figment::from(Serialized::defaults(base));
-        for (name, value) in
-            overrides.iter().filter(|(name, _)| ![MAIL_PASSWORD, MIRRORS.name].contains(&name.as_str()))
-        {
-            sources = sources.merge(Serialized::default(name, to_toml(name, value)?));
-        }
-
-        let mut config: Self = extract(&sources)?;
-        if let Some(Value::List(pairs)) = overrides.get(MIRRORS.name) {
-            for pair in pairs {
-                let expected = "REGISTRY=MIRROR, such as docker.io=mirror.example.com".to_owned();
-                let (host, mirror) = pair.split_once('=').ok_or(Error::Invalid {
-                    field: MIRRORS.name,
-                    found: pair.clone(),
-                    expected,
-                })?;
-                mirror.clone_into(&mut config.runner.registries.entry(host.to_owned()).or_default().mirror);
+        let mut all = toml::Table::try_from(self).map_err(|error| invalid_table("the node's file", error))?;
+        for (name, value) in overrides {
+            // A name that the file lacks is applied elsewhere, or is of a later release.
+            let own = name.split_once('.').and_then(|(section, key)| all.get_mut(section)?.get_mut(key));
+            if let Some(own) = own {
+                *own = to_toml(name, value, own)?;
             }
+        }
+
+        let mut config: Self = extract(&Figment::from(Serialized::defaults(all)))?;
+        if let Some(Value::List(mirrors)) = overrides.get(MIRRORS) {
+            config.replace_mirrors(mirrors)?;
         }
         config.check()?;
         Ok(config)
     }
+
+    fn replace_mirrors(&mut self, mirrors: &[String]) -> Result<(), Error> {
+        let registries = &mut self.runner.registries;
+        registries.values_mut().for_each(|registry| registry.mirror.clear());
+
+        for pair in mirrors {
+            let (host, mirror) = split_pair(MIRRORS, pair)?;
+            mirror.clone_into(&mut registries.entry(host.to_owned()).or_default().mirror);
+        }
+        registries.retain(|_, registry| !registry.mirror.is_empty() || !registry.user.is_empty());
+        Ok(())
+    }
 }
 
-fn to_toml(name: &str, value: &Value) -> Result<toml::Value, Error> {
+fn pairs<'a>(all: impl Iterator<Item = (&'a String, impl Display)>) -> Value {
+    Value::List(all.map(|(key, value)| format!("{key}={value}")).collect())
+}
+
+fn split_pair<'a>(name: &str, pair: &'a str) -> Result<(&'a str, &'a str), Error> {
+    let form = match name {
+        MIRRORS => "REGISTRY=MIRROR, such as docker.io=mirror.example.com",
+        "actions.sources" => "OWNER=URL",
+        _ => "LABEL=IMAGE",
+    };
+    let (key, value) = pair.split_once('=').ok_or_else(|| invalid_table(name, format!("expected {form}")))?;
+    Ok((key.trim(), value.trim()))
+}
+
+fn invalid_table(name: &str, why: impl Display) -> Error {
+    Error::Table { table: name.to_owned(), source: why.to_string().into() }
+}
+
+/// Converts a text, or a table of texts.
+fn from_toml(value: &toml::Value) -> Value {
+    let text = |value: &toml::Value| value.as_str().unwrap_or_default().to_owned();
+    match value {
+        toml::Value::Table(table) => pairs(table.iter().map(|(key, value)| (key, text(value)))),
+        other => Value::Text(text(other)),
+    }
+}
+
+/// Converts a stored or typed value to the type of the file's value `own`.
+fn to_toml(name: &str, value: &Value, own: &toml::Value) -> Result<toml::Value, Error> {
     Ok(match value {
-        Value::Text(text) if SECRETS.contains(&name) => {
-            // The parser's message could quote a secret.
-            let source = "expected TOML, such as region = \"eu-west-1\"".into();
-            parse_table(text).ok_or(Error::Table { table: name.to_owned(), source })?
+        // The parser's message could quote a secret.
+        Value::Text(text) if SECRETS.contains(&name) => parse_table(text)
+            .ok_or_else(|| invalid_table(name, "expected TOML, such as region = \"eu-west-1\""))?,
+        Value::Text(text) if own.is_str() => text.as_str().into(),
+        // The section `image` announces all its values as TOML text.
+        Value::Text(text) if own.is_integer() => {
+            text.parse::<i64>().map_err(|_| invalid_table(name, "expected a whole number"))?.into()
         }
-        Value::Text(text) => text.as_str().into(),
+        Value::Text(text) if text.starts_with(['[', '{']) => {
+            text.parse().map_err(|_| invalid_table(name, "expected entries with commas between them"))?
+        }
+        Value::Text(text) => to_toml(name, &split_list(text), own)?,
+        Value::List(list) if own.is_table() => {
+            let entries = list.iter().map(|pair| split_pair(name, pair));
+            entries.collect::<Result<BTreeMap<_, _>, _>>()?.into()
+        }
+        Value::List(list) => list.clone().into(),
         Value::Number(number) => i64::try_from(*number).unwrap_or(i64::MAX).into(),
         Value::Flag(flag) => (*flag).into(),
-        Value::List(list) => list.clone().into(),
     })
 }
 
@@ -89,18 +126,20 @@ fn parse_table(text: &str) -> Option<toml::Value> {
     if text.starts_with('{') { text.parse().ok() } else { text.parse::<toml::Table>().ok().map(Into::into) }
 }
 
+fn split_list(text: &str) -> Value {
+    Value::List(text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect())
+}
+
 /// Reads what somebody has typed for a setting that now has the value `current`. The error says what is expected.
 pub(crate) fn parse_like(current: &Value, text: &str) -> Result<Value, &'static str> {
     Ok(match current {
         Value::Number(_) => Value::Number(text.parse().map_err(|_| "expected a whole number")?),
         Value::Flag(_) => Value::Flag(text.parse().map_err(|_| "expected true or false")?),
         Value::Text(_) => Value::Text(text.to_owned()),
-        Value::List(_) if text.starts_with('[') => {
-            return Err("expected names with commas between them, without brackets");
+        Value::List(_) if text.starts_with(['[', '{']) => {
+            return Err("expected entries with commas between them, without brackets");
         }
-        Value::List(_) => Value::List(
-            text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect(),
-        ),
+        Value::List(_) => split_list(text),
     })
 }
 

@@ -6,24 +6,14 @@ use figment::providers::Serialized;
 use toml::Table;
 use workers::protocol::Welcome;
 
+use super::shared::UNANNOUNCED;
 use super::{Config, Error, MASK, Role, Scalar, extract, setting};
 
 /// A worker's own values would let its jobs outlive its lease, or write logs that no peer takes.
 const BINDING: [&str; 4] =
     ["leases.leader_ms", "leases.node_ms", "leases.safe_job_ms", "runner.max_log_bytes"];
-/// These, and the section `image`, apply unless the worker has another value than the default.
-const SUGGESTED: [&str; 10] = [
-    "actions.source",
-    "actions.sources",
-    "actions.node_url",
-    "actions.node_musl_url",
-    "caches.cache_mib",
-    "caches.snapshot_seconds",
-    "runner.default_image",
-    "runner.engine_image",
-    "runner.images",
-    "runner.registries",
-];
+/// These, the section `image` and [`UNANNOUNCED`] apply unless the worker has another value than the default.
+const SUGGESTED: [&str; 3] = ["caches.cache_mib", "caches.snapshot_seconds", "runner.registries"];
 
 impl Config {
     pub(super) fn check_worker(&self) -> Result<(), Error> {
@@ -48,13 +38,14 @@ impl Config {
     fn suggested_names(&self) -> impl Iterator<Item = String> {
         SUGGESTED
             .into_iter()
+            .chain(UNANNOUNCED)
             .map(str::to_owned)
             .chain(self.image.shared().into_keys().map(|name| name.to_string()))
     }
 
     /// Leaves out the credentials in URLs, and the logins of registries.
     pub(crate) fn settings_for_workers(&self) -> String {
-        let own = Table::try_from(self.clone().masked()).unwrap_or_default();
+        let own = Table::try_from(self.with_portable_cas().masked()).unwrap_or_default();
         let names = BINDING.into_iter().map(str::to_owned).chain(self.suggested_names());
         let chosen = names.filter_map(|name| Some((name.clone(), setting(&own, &name)?.clone())));
         let mut chosen = Table::from_iter(chosen);

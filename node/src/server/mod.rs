@@ -159,7 +159,7 @@ impl Server {
         if is_drill {
             egress::begin_drill();
         }
-        let live = LiveConfig::new(from_file, store.clone(), vault.clone(), board.clone());
+        let live = LiveConfig::new(from_file, Arc::new(store.clone()), vault.clone(), board.clone());
         let mailer = if is_drill { None.into() } else { live.part(|now| now.mailer.clone()) };
         let trace_destination = trace_destination.filter(|_| !is_drill);
         store.accept_joins(strangers, signer, managed_keys::source(config));
@@ -191,7 +191,6 @@ impl Server {
             actors: actor_links,
             bulk: bulk_links,
             notify: notify.clone(),
-            bucket: live.part(|now| now.bucket.clone()),
         };
         let access = ClusterAccess::Peer(access.into());
         let shared_faults = obstacles::SharedFaults::default();
@@ -206,6 +205,7 @@ impl Server {
             access,
             tasks: board.clone(),
             services: services.clone(),
+            live: Arc::clone(&live),
         };
         let RunningActors { actors, storage, fitness, mirrors, sources, work, outputs } =
             Box::pin(wiring::start(config, context, program)).await?;

@@ -17,6 +17,7 @@ use super::process::{Process, RunningNode, SHUTDOWN_GRACE, certificate_files};
 use super::worker_certificate::WorkerCertificate;
 use crate::config::{self, Config};
 use crate::http::{Destination, Forwarder, NotReady};
+use crate::live_config::{Effective, LiveConfig};
 use crate::proofs;
 use crate::wiring::{self, ClusterAccess, NodeContext, RunningActors};
 
@@ -88,6 +89,7 @@ impl Worker {
         uplink.set_lease_millis(config.leases.leader_ms, config.leases.safe_job_ms);
         let http_addr = process.advertised_http_addr(&config);
         let access = ClusterAccess::Worker(Arc::clone(&uplink));
+        let from_file = Effective::from_file(&config)?;
         let context = NodeContext {
             node,
             boot,
@@ -97,6 +99,12 @@ impl Worker {
             access,
             tasks: process.board.clone(),
             services: services.clone(),
+            live: LiveConfig::new(
+                from_file,
+                uplink.clone(),
+                secrets::Vault::default(),
+                process.board.clone(),
+            ),
         };
         let RunningActors { actors, fitness, work, .. } =
             Box::pin(wiring::start(&config, context, program)).await?;

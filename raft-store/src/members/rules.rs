@@ -39,10 +39,8 @@ impl Default for Voting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VotingRules {
     pub max_voters: usize,
-    /// Surplus voters are demoted only down to this number. Once the cluster has agreed on `max_voters`, this
-    /// is the highest value that any member is configured with. So voters are demoted only when all members
-    /// ask for fewer.
-    pub spared_voters: usize,
+    /// True while the peers do not agree on `max_voters`. Then surplus voters stay.
+    pub spares_voters: bool,
     pub dead_after: Duration,
     /// A member counts as reachable if the leader heard from it within this time.
     pub reachable_within: Duration,
@@ -58,21 +56,16 @@ impl VotingRules {
         // The answer to a heartbeat can be two round trips old when the next one arrives.
         let reachable_within = heartbeat * 7;
         let settle = heartbeat * 20;
-        Self { max_voters, spared_voters: 0, dead_after, reachable_within, settle }
+        Self { max_voters, spares_voters: false, dead_after, reachable_within, settle }
     }
 
     /// Applies the cluster-wide settings, so that one node's configuration cannot cause a voter's demotion.
     pub fn with_cluster_settings(self, state: &ClusterState) -> Self {
-        let agreed = state.agreed_setting(&MAX_VOTERS);
-        let largest = state.safe_setting(&MAX_VOTERS, self.max_voters as u64) as usize;
-
+        let own = self.max_voters as u64;
         Self {
-            max_voters: agreed.map_or(largest, |agreed| agreed as usize),
-            // Demote nobody until the cluster has agreed on a value.
-            spared_voters: if agreed.is_some() { largest } else { usize::MAX },
-            dead_after: Duration::from_millis(
-                state.safe_setting(&DEAD_AFTER_MS, self.dead_after.as_millis() as u64),
-            ),
+            max_voters: state.agreed_setting(&MAX_VOTERS).unwrap_or(own) as usize,
+            spares_voters: state.setting_for_deletion(&MAX_VOTERS, own).is_none(),
+            dead_after: state.agreed_setting(&DEAD_AFTER_MS).map_or(self.dead_after, Duration::from_millis),
             ..self
         }
     }
@@ -244,7 +237,7 @@ fn replace_dead(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u6
 
 /// Demotes the voter that has been silent longest, if there are too many voters.
 fn demote_surplus(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    if voters.len() <= rules.max_voters.max(rules.spared_voters) {
+    if voters.len() <= rules.max_voters || rules.spares_voters {
         return None;
     }
 

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chaos::clones::{Advertised, REFUSED};
 use chaos::cluster::{Cluster, Plan};
+use chaos::node::Node;
 use chaos::until;
 use reqwest::Method;
 use rustix::process::Signal;
@@ -94,6 +96,13 @@ fn shim(cluster: &Cluster) -> &testbed::shim::Shim {
     cluster.nodes[FAULTY].shim.as_ref().unwrap()
 }
 
+async fn restart_faulty(cluster: &mut Cluster, variables: &[(&'static str, &str)]) {
+    let node = &mut cluster.nodes[FAULTY];
+    node.environment.extend(variables.iter().map(|(name, value)| (*name, value.into())));
+    cluster.start_node(FAULTY);
+    until("the faulty peer answers", async || cluster.nodes[FAULTY].try_get("/healthz").await).await;
+}
+
 macro_rules! faults {
     ($($name:ident: $fault:expr,)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
@@ -123,4 +132,34 @@ faults! {
     changes_go_on_with_a_slow_disk: async |cluster| shim(cluster).sync_takes(Duration::from_millis(1500)),
     changes_go_on_with_a_stalled_disk: async |cluster| shim(cluster).stall_syncs(),
     changes_go_on_with_a_far_clock: async |cluster| shim(cluster).clock_is_ahead(3_600_000),
+    changes_go_on_with_a_full_disk: async |cluster| {
+        cluster.nodes[FAULTY].kill();
+        restart_faulty(cluster, &[("TROUPE_RAFT__MIN_FREE_MIB", "1048576")]).await;
+    },
+    changes_go_on_with_a_shortened_log: async |cluster| {
+        cluster.nodes[FAULTY].kill();
+        assert!(chaos::faults::shorten_log(&cluster.nodes[FAULTY].data(), 2000) > 0);
+        restart_faulty(cluster, &[]).await;
+    },
+    changes_go_on_with_other_settings: async |cluster| {
+        cluster.nodes[FAULTY].kill();
+        restart_faulty(cluster, &[("TROUPE_CLUSTER__MAX_VOTERS", "1"), ("TROUPE_CLUSTER__DEAD_AFTER_MS", "1000")]).await;
+    },
+    changes_go_on_with_a_stopped_engine: async |cluster| {
+        cluster.nodes[FAULTY].kill();
+        let socket = cluster.dir.path().join("stopped.sock");
+        drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+        let host = format!("unix://{}", socket.display());
+        restart_faulty(cluster, &[("TROUPE_RUNNER__EXECUTOR", "docker"), ("DOCKER_HOST", &host)]).await;
+    },
+    changes_go_on_after_a_clone: async |cluster| {
+        let mut copy = cluster.clone_node(FAULTY, Advertised::Own);
+        copy.start();
+        assert_eq!(copy.ended().await, REFUSED, "{}", copy.log_tail());
+    },
+    changes_go_on_when_one_peer_stays_away_after_all_were_killed: async |cluster| {
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        (0..5).filter(|peer| *peer != FAULTY).for_each(|peer| cluster.start_node(peer));
+        cluster.leader().await;
+    },
 }

@@ -30,12 +30,8 @@ fn value_is_kept_until_all_voters_have_another() {
         announce(&mut cluster, node, 1);
         let state = &cluster.state;
         assert_eq!(
-            (state.agreed_setting(&RETENTION_HOURS), state.safe_setting(&RETENTION_HOURS, 0)),
-            (Some(720), 720)
-        );
-        assert!(
-            state.differs_from_agreed(NodeId(node), &RETENTION_HOURS)
-                && !state.differs_from_agreed(NodeId(3), &RETENTION_HOURS)
+            (state.agreed_setting(&RETENTION_HOURS), state.setting_for_deletion(&RETENTION_HOURS, 1)),
+            (Some(720), Some(720))
         );
     }
     let [difference] = &cluster.state.differing_settings()[..] else { panic!("one setting differs") };
@@ -43,8 +39,11 @@ fn value_is_kept_until_all_voters_have_another() {
     assert_eq!(difference.values[&Value::Number(1)], ALL[..2]);
     announce(&mut cluster, 3, 1);
     assert_eq!(
-        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.safe_setting(&RETENTION_HOURS, 0)),
-        (Some(1), 1)
+        (
+            cluster.state.agreed_setting(&RETENTION_HOURS),
+            cluster.state.setting_for_deletion(&RETENTION_HOURS, 1)
+        ),
+        (Some(1), Some(1))
     );
     assert_eq!(cluster.state.differing_settings(), []);
 }
@@ -54,15 +53,18 @@ fn longer_retention_of_one_node_holds_deletions_back_at_once() {
     let mut cluster = with_hours(&[1, 1, 1]);
     announce(&mut cluster, 2, 720);
     assert_eq!(
-        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.safe_setting(&RETENTION_HOURS, 0)),
-        (Some(1), 720)
+        (
+            cluster.state.agreed_setting(&RETENTION_HOURS),
+            cluster.state.setting_for_deletion(&RETENTION_HOURS, 1)
+        ),
+        (Some(1), None)
     );
 }
 
 #[test]
 fn nothing_may_be_deleted_before_the_voters_have_agreed() {
     for hours in [&[][..], &[1, 1], &[720, 1, 720]] {
-        assert!(!with_hours(hours).state.is_agreed_for_deletion(&RETENTION_HOURS), "{hours:?}");
+        assert!(with_hours(hours).state.setting_for_deletion(&RETENTION_HOURS, 1).is_none(), "{hours:?}");
     }
     // One difference does not hold up the other settings.
     assert_eq!(with_hours(&[720, 1, 720]).state.agreed_setting(&COMMITS_ONLY), Some(true));
@@ -79,6 +81,9 @@ fn only_member_follows_its_own_configuration() {
         });
     }
     let state = &cluster.state;
-    assert_eq!((state.agreed_setting(&RETENTION_HOURS), state.safe_setting(&RETENTION_HOURS, 0)), (None, 0));
-    assert!(state.is_agreed_for_deletion(&RETENTION_HOURS) && state.differing_settings().is_empty());
+    assert_eq!(
+        (state.agreed_setting(&RETENTION_HOURS), state.setting_for_deletion(&RETENTION_HOURS, 1)),
+        (None, Some(1))
+    );
+    assert!(state.differing_settings().is_empty());
 }

@@ -149,6 +149,7 @@ impl Hub {
         let release = state.release.min(reader.release);
         view.changes_since(&old)
             .into_iter()
+            .filter(|row| reader.knows(row))
             .try_for_each(|row| append(&mut bytes, &ToWorker::Row(row.into())))?;
         let term = self.parts.store.leadership().borrow().term;
         append(&mut bytes, &ToWorker::Commit { index: current.index, now: state.now, release, term })?;

@@ -9,7 +9,6 @@ use actors::gateway::{self, Outcome, Rejection, WorkerHeartbeat};
 use attempt::{PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use cluster_state::{ClusterState, JobView};
 use domain::limits::MAX_COMMAND_BYTES;
-use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{AttemptId, Fence, LogIndex, NodeId, Reply, RepoId};
 use futures::future::BoxFuture;
 use git::{Relay, RelayRequest, RelayStream};
@@ -222,10 +221,6 @@ impl PeerServices for Uplink {
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {
         self.insist(requests::Repositories {})
-    }
-
-    fn largest_cache_quota(&self) -> u64 {
-        self.state().agreed_setting(&CACHES_REPOSITORY_MIB).unwrap_or(0) << 20
     }
 
     fn may_run_engine_elsewhere(&self) -> bool {

@@ -14,8 +14,13 @@ use job_context::contexts::{cache_access, needs};
 
 use super::{OtherRuns, View};
 
-/// The sections of the agreed settings that attempts read.
-const SECTIONS: [&str; 6] = ["actions.", "artifacts.", "caches.", "http.", "identity.", "runner."];
+/// The sections of the cluster's settings that a worker needs. They have no credential.
+const SECTIONS: [&str; 8] =
+    ["actions.", "artifacts.", "caches.", "http.", "identity.", "image.", "network.", "runner."];
+
+fn is_for_workers(name: &str) -> bool {
+    SECTIONS.iter().any(|section| name.starts_with(section))
+}
 
 /// Defines a method for each table, through which this file adds records to the view.
 ///
@@ -56,6 +61,9 @@ impl View {
         // Only workers of release 0.6 read these.
         copy!(selector, () => recorded_defaults, recorded_kept_release);
         selector.runner_images();
+        for (name, _) in state.stored_config.iter().filter(|(name, _)| is_for_workers(name)) {
+            copy!(selector, *name => stored_config);
+        }
         let mut repos = Vec::new();
         for (id, job) in state.held_jobs(worker) {
             let attempt = job.attempt_id(id);
@@ -64,12 +72,9 @@ impl View {
             repos.push(state.repo_of(id.run).and_then(|repo| Some(&state.repos.get(&repo)?.name)));
         }
         if !repos.is_empty() {
-            let settings = state
-                .settings
-                .iter()
-                .filter(|(name, _)| SECTIONS.iter().any(|section| name.starts_with(section)));
-            // `stored_config` stays empty, because it has credentials. Its plain values are among the settings.
-            let _left_empty = selector.view.stored_config();
+            // A worker's pool builds its images with its own files, and not with those of the peers.
+            let is_for_jobs = |name: &str| is_for_workers(name) && !name.starts_with("image.");
+            let settings = state.settings.iter().filter(|(name, _)| is_for_jobs(name));
             selector.view.settings().extend(settings.map(|(name, value)| (name.clone(), value.clone())));
             selector
                 .view

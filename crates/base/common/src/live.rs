@@ -23,6 +23,12 @@ impl<T: Clone + Send + Sync + 'static> From<T> for Live<T> {
     }
 }
 
+impl<T: Default + 'static> Default for Live<T> {
+    fn default() -> Self {
+        Self::new(T::default)
+    }
+}
+
 impl<T> Clone for Live<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))

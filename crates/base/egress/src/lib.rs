@@ -9,7 +9,9 @@ mod tls;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub use network::{Network, NetworkError, NetworkSettings, Route, network};
+pub use network::{
+    Network, NetworkError, NetworkSettings, Route, certificates_in, network, read_certificates,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {

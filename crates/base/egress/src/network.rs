@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
-use reqwest::{Certificate, Url};
+use reqwest::Url;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use crate::{AddressClass, Refused, Trust, classify, resolve};
 
@@ -45,6 +47,8 @@ pub struct NetworkSettings {
     pub ca_file: PathBuf,
 }
 
+type CaSource = Box<dyn Fn() -> String + Send + Sync>;
+
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
     #[error("cannot use network.proxy: expected a URL such as http://proxy.example.com:3128")]
@@ -71,10 +75,12 @@ pub struct Network {
     exceptions: Matcher,
     /// Whether the configuration names the proxy, and not the environment.
     is_proxy_configured: bool,
-    /// In PEM format.
+    /// Those of files, in PEM format.
     private_cas: Option<String>,
     /// Whether the configuration names them, and not the environment.
     are_cas_configured: bool,
+    /// Those of `network.cas`, which the cluster can change.
+    more_cas: Mutex<CaSource>,
     /// When looking up each name has timed out.
     slow_names: Mutex<BTreeMap<String, Instant>>,
     /// The names that were last reached directly. A failed lookup must not send their tokens to the proxy.
@@ -105,19 +111,31 @@ fn exceptions(no_proxy: &str) -> Matcher {
     Matcher::builder().all("http://proxy.invalid").no(no_proxy).build()
 }
 
-/// Keeps only the certificates, because jobs get the text, and people save keys in the same file.
-fn read_certificates(path: &Path) -> Result<String, NetworkError> {
+/// Keeps only the certificates, because jobs get the text, and people save keys in the same file. Returns None if
+/// there is none, or one is damaged.
+#[must_use]
+pub fn certificates_in(text: &str) -> Option<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
-    let bytes =
-        std::fs::read(path).map_err(|source| NetworkError::Unreadable { path: path.to_owned(), source })?;
-    let text = String::from_utf8_lossy(&bytes).replace('\r', "");
+    let text = text.replace('\r', "");
     let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
     let pem: String = bodies.flat_map(|body| [BEGIN, body, END, "\n"]).collect();
-    match Certificate::from_pem_bundle(pem.as_bytes()) {
-        Ok(all) if !all.is_empty() => Ok(pem),
-        _ => Err(NetworkError::NoCertificate { path: path.to_owned() }),
-    }
+
+    // Every client is built with these, and one that rustls refuses would stop them all.
+    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>().ok()?;
+    let (good, bad) = rustls::RootCertStore::empty().add_parsable_certificates(all);
+    (good > 0 && bad == 0).then_some(pem)
+}
+
+/// Blocking.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate.
+pub fn read_certificates(path: &Path) -> Result<String, NetworkError> {
+    let bytes =
+        std::fs::read(path).map_err(|source| NetworkError::Unreadable { path: path.to_owned(), source })?;
+    let found = certificates_in(&String::from_utf8_lossy(&bytes));
+    found.ok_or_else(|| NetworkError::NoCertificate { path: path.to_owned() })
 }
 
 impl Network {
@@ -169,6 +187,7 @@ impl Network {
             is_proxy_configured: false,
             private_cas: (!pems.is_empty()).then(|| pems.concat()),
             are_cas_configured: false,
+            more_cas: Mutex::new(Box::new(String::new)),
             slow_names: Mutex::default(),
             inside_names: Mutex::default(),
         }
@@ -290,16 +309,26 @@ impl Network {
         })
     }
 
+    /// Makes the process also trust the CAs that `source` gives at each use, in PEM format.
+    pub fn follow_cas(&self, source: impl Fn() -> String + Send + Sync + 'static) {
+        *self.more_cas.lock() = Box::new(source);
+    }
+
     /// Returns the private CAs in PEM format.
     #[must_use]
-    pub fn private_cas(&self) -> Option<&str> {
-        self.private_cas.as_deref()
+    pub fn private_cas(&self) -> Option<String> {
+        self.with_more_cas(self.private_cas.as_deref())
     }
 
     /// Like [`Self::private_cas`], for a client that reads the variables itself.
     #[must_use]
-    pub fn configured_cas(&self) -> Option<&str> {
-        self.private_cas().filter(|_| self.are_cas_configured)
+    pub fn configured_cas(&self) -> Option<String> {
+        self.with_more_cas(self.private_cas.as_deref().filter(|_| self.are_cas_configured))
+    }
+
+    fn with_more_cas(&self, of_files: Option<&str>) -> Option<String> {
+        let more = self.more_cas.lock()();
+        Some([of_files.unwrap_or_default(), &more].concat()).filter(|all| !all.is_empty())
     }
 
     /// Returns the machine's CAs and the private ones in PEM format, for programs that take one file. Blocking.

@@ -49,6 +49,11 @@ pub fn shared_repositories(
     sharing.filter_map(|(_, repo)| mirrors.clone_url(repo).ok()).collect()
 }
 
+fn by_owner(pairs: &[String]) -> BTreeMap<String, String> {
+    let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
+    pairs.map(|(owner, url)| (owner.to_owned(), url.to_owned())).collect()
+}
+
 impl ActionRules {
     /// Returns these rules with the cluster-wide settings applied over the node's own configuration.
     #[must_use]
@@ -60,7 +65,9 @@ impl ActionRules {
             prefer_javascript: state
                 .agreed_setting(&settings::PREFER_JAVASCRIPT)
                 .unwrap_or(self.prefer_javascript),
-            ..self.clone()
+            sources: state
+                .agreed_setting(&settings::ACTION_SOURCES)
+                .map_or_else(|| self.sources.clone(), |pairs| by_owner(&pairs)),
         }
     }
 

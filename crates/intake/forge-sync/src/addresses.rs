@@ -15,9 +15,6 @@ use crate::{ConnectionSecrets, Connector, Error, Server};
 /// Leaves time for the watcher's other work, and spares the forge's rate limit.
 const MAX_REPOS_PER_STEP: usize = 10;
 
-/// Returns the names of the peers to which the leader has a link.
-pub type LinkedPeers = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
-
 #[must_use]
 pub fn callback_url(sign_in_url: &str, connection: &str) -> String {
     format!("{sign_in_url}/login/{connection}/callback")

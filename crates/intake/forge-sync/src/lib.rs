@@ -24,7 +24,7 @@ mod server;
 mod watcher;
 mod webhooks;
 
-pub use addresses::{LinkedPeers, callback_url};
+pub use addresses::callback_url;
 pub use checkup::{CheckOutcome, CheckResult};
 pub use connector::Connector;
 pub use deliveries::Admission;

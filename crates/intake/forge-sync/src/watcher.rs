@@ -1,7 +1,7 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
 //! finds missed changes and renews people who are away.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,20 +9,23 @@ use std::time::Duration;
 use clock::now;
 use cluster_state::ClusterState;
 use common::Backoff;
+use common::live::Live;
 use common::tasks::{Task, TaskBoard};
-use domain::{ContactKind, Fence, NodeId, RepoId, Timestamp};
+use domain::{ContactKind, Fence, RepoId, Timestamp};
 use forge::Forge;
 use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::ForgeRepo;
 use state_machine::{ReportConnection, SetPublic, UpdateLinkedRepo};
 use tokio::time::Instant;
 
-use crate::addresses::{AddressKeeper, LinkedPeers};
+use self::absences::Absences;
+use crate::addresses::AddressKeeper;
 use crate::missed_changes::{Findings, MissedChanges};
 use crate::missed_deliveries::MissedDeliveries;
 use crate::organizations::OrganizationSync;
 use crate::{Connector, Error, Server};
 
+mod absences;
 #[cfg(test)]
 mod tests;
 
@@ -105,10 +108,7 @@ struct Watcher {
     /// Why the rules of each of these repositories' environments could not be copied.
     rule_problems: BTreeMap<RepoId, String>,
     addresses: AddressKeeper,
-    linked_peers: LinkedPeers,
-    absent_peers: BTreeSet<NodeId>,
-    /// Until then, webhooks may go to a peer that is or was absent.
-    doubt_until: Instant,
+    absences: Absences,
 }
 
 impl Connector {
@@ -119,7 +119,7 @@ impl Connector {
         version: Fence,
         interval: Duration,
         tasks: TaskBoard,
-        linked_peers: LinkedPeers,
+        linked_peers: Live<Vec<String>>,
     ) -> Infallible {
         let pace = Pace(interval);
         let next_round = Instant::now();
@@ -144,9 +144,7 @@ impl Connector {
             missing_owners: Vec::new(),
             rule_problems: BTreeMap::new(),
             addresses: AddressKeeper::new(version),
-            linked_peers,
-            absent_peers: BTreeSet::new(),
-            doubt_until: next_round,
+            absences: Absences::new(linked_peers),
         };
         watcher.spread_first_checks();
         loop {
@@ -178,42 +176,14 @@ impl Watcher {
         };
         self.fetch_problem =
             fetch.await.err().map(|error| format!("webhooks that do not arrive cannot be fetched: {error}"));
-        let is_urgent =
-            (self.missed_deliveries.is_cut_off || self.is_in_doubt()) && self.fetch_problem.is_none();
+        let is_urgent = (self.missed_deliveries.is_cut_off || self.absences.is_in_doubt())
+            && self.fetch_problem.is_none();
         self.next_fetch = Instant::now() + if is_urgent { self.pace.poll() } else { self.pace.grace() };
-    }
-
-    fn is_in_doubt(&self) -> bool {
-        Instant::now() < self.doubt_until
-    }
-
-    /// Looks at the forge at once when a peer leaves or returns, unless no webhook goes to it. A silent
-    /// peer also delays the webhooks to the others.
-    fn notice_absences(&mut self) {
-        let state = self.connector.state();
-        let absent = self.connector.absent_peers(&(self.linked_peers)());
-        let has_changed = absent != self.absent_peers;
-        let is_present = |url: &String| {
-            state.peer_at(url).is_some_and(|id| !absent.contains(&id) && !self.absent_peers.contains(&id))
-        };
-        let is_app = self.is_app(&state);
-        let webhooks = state.connections.get(&self.name).map(|connection| &connection.webhooks.current);
-        let is_covered =
-            !is_app && webhooks.is_some_and(|urls| !urls.is_empty() && urls.iter().all(is_present));
-
-        if !is_covered && (has_changed || !absent.is_empty()) {
-            self.doubt_until = Instant::now() + self.pace.round();
-        }
-        if !is_covered && has_changed {
-            self.next_fetch = Instant::now();
-            self.checked.retain(|_, _| is_app);
-        }
-        self.absent_peers = absent;
     }
 
     async fn tick(&mut self) {
         self.notice_absences();
-        self.addresses.step(&self.connector, &self.name, &self.absent_peers).await;
+        self.addresses.step(&self.connector, &self.name, &self.absences.peers).await;
 
         // A leader may have enabled a repository, and ended before its first list. That list builds nothing, so it
         // must not wait until all other repositories are enabled.
@@ -243,7 +213,7 @@ impl Watcher {
             .filter(|(_, id)| is_wanted(&state, *id) && self.is_due(&state, *id));
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
             let is_cut_off = self.is_cut_off(&state, id);
-            let is_in_doubt = self.is_in_doubt() && !self.is_app(&state);
+            let is_in_doubt = self.absences.is_in_doubt() && !self.is_app(&state);
             let patience = match (is_cut_off, is_in_doubt) {
                 (true, _) => self.pace.tick(),
                 (false, true) => self.pace.poll(),

@@ -20,7 +20,7 @@ pub struct Http {
     /// Address that other nodes and clients use, host:port; empty means `listen`.
     pub advertise: String,
     /// URL at which people reach the cluster, such as `https://ci.example.com`; links in commit statuses and
-    /// notifications begin with it. Use the same on all nodes. Empty means the advertised address.
+    /// notifications begin with it. Empty means the advertised address.
     pub public_url: String,
     /// PEM file with the certificate for HTTPS, followed by those of its issuers (certbot's `fullchain.pem`).
     /// Empty means one from the cluster's own CA. Renewed files are used without a restart.

@@ -138,11 +138,11 @@ impl Api {
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
 
-    /// Says how long finished runs are kept. If nodes differ, the longest time applies.
+    /// Says how long finished runs are kept.
     #[must_use]
     pub fn describe_retention(&self) -> String {
-        let hours =
-            self.queue.retention().longest_in(&self.store.state_without_old_runs()).run_hours as usize;
+        let agreed = self.store.state_without_old_runs().agreed_setting(&settings::RETENTION_HOURS);
+        let hours = agreed.unwrap_or(self.queue.retention().with_defaults().run_hours) as usize;
         let time = if hours.is_multiple_of(24) { count(hours / 24, "day") } else { count(hours, "hour") };
         format!("finished runs are kept for {time}")
     }

@@ -13,7 +13,7 @@ pub struct SetArgs {
     /// Setting and its value, such as mail.url=smtps://mail.example.com; write a list with commas.
     #[arg(value_name = "NAME=VALUE", value_parser = parse_pair, required_unless_present = "files")]
     values: Vec<(String, String)>,
-    /// Setting and the file with its value, for mail.password and the options of buckets; can be repeated.
+    /// Setting and the file with its value, for mail.password, network.cas and the options of buckets; can be repeated.
     #[arg(long = "file", value_name = "NAME=FILE", value_parser = parse_pair)]
     files: Vec<(String, String)>,
     /// Confirm that you have copied all objects of storage.bucket to the new one.
@@ -30,7 +30,9 @@ const FORMAT: ListFormat<'_, ConfigView> =
     ListFormat { noun: "settings", columns: &["name", "value", "source"], row: &row };
 
 fn row(setting: ConfigView) -> Vec<String> {
-    vec![setting.name, table::or_dash(Some(&setting.value)), setting.source.as_str().to_owned()]
+    let lines = setting.value.lines().count();
+    let value = if lines > 1 { format!("({lines} lines)") } else { table::or_dash(Some(&setting.value)) };
+    vec![setting.name, value, setting.source.as_str().to_owned()]
 }
 
 pub async fn list(client: &Client, json: bool) -> Result<u8, Failure> {

@@ -43,11 +43,14 @@ impl<'a> Fields<'a> {
 
     /// Renders a field with one entry on each line.
     pub(super) fn list(self, name: &str, label: &str, hint: &str, stored: &'a str) -> Markup {
+        self.lines(name, label, &format!("{hint} Write one on each line."), stored)
+    }
+
+    pub(super) fn lines(self, name: &str, label: &str, hint: &str, stored: &'a str) -> Markup {
         let value = self.value(name, stored);
         let rows = (value.lines().count() + 1).clamp(2, 12);
-        let hint = format!("{hint} Write one on each line.");
         html! {
-            label.field { (caption(label, &hint)) textarea name=(name) rows=(rows) autocomplete="off" spellcheck="false" { (value) } }
+            label.field { (caption(label, hint)) textarea name=(name) rows=(rows) autocomplete="off" spellcheck="false" { (value) } }
         }
     }
 

@@ -45,7 +45,7 @@ pub mod work;
 
 pub use local_peer::{LocalPeer, SecretSource};
 pub use node::devices::DeviceKind;
-pub use node::options::{BARE_IMAGE, Options, Preparation, PublishedActions};
+pub use node::options::{BARE_IMAGE, ConfiguredImages, Options, Preparation, PublishedActions};
 pub use node::peer::{ForgeToken, IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 
 pub use published::copies::DownloadCopies;

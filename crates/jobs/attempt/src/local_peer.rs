@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, JobView};
 use containers::kernel::OBSTACLE_ATTRIBUTE;
-use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{AttemptId, Event, Fence, JobId, JobState, RepoId, Resource};
 use forge_api::JobToken;
 use forge_sync::{Connector, NoToken};
@@ -172,10 +171,6 @@ impl PeerServices for LocalPeer {
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {
         ready(Ok(self.state().repos.iter().map(|(id, _)| *id).collect())).boxed()
-    }
-
-    fn largest_cache_quota(&self) -> u64 {
-        self.state().safe_setting(&CACHES_REPOSITORY_MIB, 0) << 20
     }
 
     fn may_run_engine_elsewhere(&self) -> bool {

@@ -45,8 +45,8 @@ impl Setup {
     fn options(&self) -> Options {
         Options {
             directory: PathBuf::new(),
-            url: format!("{}/official", self.url),
-            musl_url: format!("{}/musl/", self.url),
+            url: format!("{}/official", self.url).into(),
+            musl_url: format!("{}/musl/", self.url).into(),
             cache: self.dir.path().join("cache"),
             timeout: Duration::from_secs(30),
             copies: None,
@@ -231,9 +231,9 @@ async fn an_error_says_what_is_missing() -> Result {
     let words = format!("SHASUMS256.txt: it lists no node-v24.*-linux-{PROCESSOR}.tar.gz; set `actions.");
     assert!(unlisted.contains(&words), "{unlisted}");
     let url = setup.url.replace("http://", "http://user:secret@");
-    let redacted = error(Options { url, ..setup.options() }).await;
+    let redacted = error(Options { url: url.into(), ..setup.options() }).await;
     assert!(redacted.contains("from http://127.0.0.1:") && !redacted.contains("secret"), "{redacted}");
-    let no_url = error(Options { url: String::new(), ..setup.options() }).await;
+    let no_url = error(Options { url: String::new().into(), ..setup.options() }).await;
     assert!(no_url.starts_with("cannot get Node.js 24 without a URL to download it from; set "), "{no_url}");
     Ok(())
 }

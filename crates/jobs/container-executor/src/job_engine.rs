@@ -36,7 +36,7 @@ pub(super) async fn start(
     let sidecars = sidecars.ok_or_else(|| {
         AttemptError::job("this node runs jobs as plain processes, so it cannot run Docker engines")
     })?;
-    let image = &node.options.engine_image;
+    let image = &node.options.images.get().engine;
     let source = ImageSource { executor, name: image, credentials: None };
     let image = running
         .pull(source, "engine", deadline, &format!("pulling image {image} of the job's Docker engine"))

@@ -41,6 +41,7 @@ mod podman;
 mod prepared;
 mod private_images;
 mod registries;
+mod registry_outages;
 mod registry_relay;
 mod responses;
 mod rootless_engine;

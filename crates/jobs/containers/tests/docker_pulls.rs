@@ -1,5 +1,6 @@
 //! Tests when and from where images are pulled, with a real engine and registries of the test's own on loopback.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use containers::{ContainerEngine, DockerEngine, DockerOptions, Error, Freshness, Registry, SidecarEngine};
@@ -41,7 +42,7 @@ async fn moved_tag_is_pulled_again_also_for_a_configured_image() -> Result {
     let mut bench = Bench::new(90, without_pauses())?;
     let registry = bench.registry()?;
     let name = bench.publish(&registry, "moves")?;
-    bench.restart_with(DockerOptions { own_images: vec![name.clone()], ..without_pauses() })?;
+    bench.restart_with(DockerOptions { own_images: vec![name.clone()].into(), ..without_pauses() })?;
     bench.id_for_job(&name).await?;
 
     let moved = bench.move_tag(&registry, "moves").await?;
@@ -110,9 +111,9 @@ async fn image_comes_from_the_mirror_under_its_own_name() -> Result {
     let mirror = bench.registry()?;
     let origin = "127.0.0.1:1";
     let there = bench.publish(&mirror, "far/tool")?;
-    let stored_mirrors =
-        std::collections::BTreeMap::from([(origin.to_owned(), format!("{mirror}/far"))]).into();
-    let options = DockerOptions { stored_mirrors, ..without_pauses() };
+    let registry = Registry { mirror: format!("{mirror}/far"), ..Registry::default() };
+    let registries = BTreeMap::from([(origin.to_owned(), registry)]).into();
+    let options = DockerOptions { registries, ..without_pauses() };
     bench.executor =
         DockerEngine::connect_with(bench.node, init_binary::install(bench.dir.path())?, options)?;
     let name = format!("{origin}/tool:1");
@@ -146,7 +147,7 @@ async fn registry_gets_the_password_that_its_file_has_now() -> Result {
     let password_file = bench.dir.path().join("password");
     let registry =
         Registry { user: "me".to_owned(), password_file: password_file.clone(), ..Registry::default() };
-    let options = DockerOptions { registries: [(host, registry)].into(), ..without_pauses() };
+    let options = DockerOptions { registries: BTreeMap::from([(host, registry)]).into(), ..without_pauses() };
     bench.executor =
         DockerEngine::connect_with(bench.node, init_binary::install(bench.dir.path())?, options)?;
     bench.images.push(name.clone());

@@ -350,7 +350,9 @@ async fn release_checks_a_tag_within_the_time_that_the_node_allows_other_jobs() 
 
 #[tokio::test]
 async fn engine_of_a_job_gets_no_image_that_only_the_node_can_have() -> Result {
-    let registries = [("far.example".to_owned(), containers::Registry::default())].into();
+    let registries =
+        std::collections::BTreeMap::from([("far.example".to_owned(), containers::Registry::default())])
+            .into();
     let stub = stub_with_own_tag(DockerOptions { registries, ..DockerOptions::default() }).await?;
     let preparing = stub.executor.preparing().ok_or("the engine prepares images")?;
     stub.says(Method::GET, "/images/here:1/json", Say::This(200, r#"{"Id":"sha256:b"}"#));

@@ -98,7 +98,7 @@ async fn build_once(
     arguments.insert("IMAGE_VERSION".to_owned(), day.format("%Y%m%d.%-H%M").to_string());
     // Docker passes these to a build's steps, and keeps them out of the image.
     arguments.extend(egress::network().proxy_variables(&[]));
-    let context = recipe::definition(egress::network().private_cas().unwrap_or_default())
+    let context = recipe::definition(&egress::network().private_cas().unwrap_or_default())
         .map_err(Error::storage("pack the definition"))?;
     let missing = run(builder, Build { tag: tag.to_string(), base, context, arguments }, on_step).await?;
     Ok(recipe.mark_allowed(missing))

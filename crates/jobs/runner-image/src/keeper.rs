@@ -16,10 +16,11 @@ use crate::comparison::Predecessor;
 use crate::images::ImageServices;
 use crate::recipe::{ImageTag, Recipe};
 use crate::schedule::Schedule;
+use crate::settings::Settings;
 use crate::{Error, build, transfer};
 
 /// How often the cluster's record is read. That needs no request.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Far shorter than a claim lasts.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// For this long after a failure, jobs fail with its cause and start no build, so that a matrix tries once.
@@ -49,6 +50,7 @@ struct Ready {
 
 pub(crate) struct Keeper {
     services: Arc<ImageServices>,
+    settings: Arc<Settings>,
     name: Arc<str>,
     recipe: Recipe,
     started_at: Timestamp,
@@ -58,9 +60,15 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) fn new(services: Arc<ImageServices>, name: Arc<str>, recipe: Recipe) -> Self {
+    pub(crate) fn new(
+        services: Arc<ImageServices>,
+        settings: Arc<Settings>,
+        name: Arc<str>,
+        recipe: Recipe,
+    ) -> Self {
         Self {
             services,
+            settings,
             name,
             recipe,
             started_at: now(),
@@ -142,7 +150,7 @@ impl Keeper {
     /// Returns whether the image is worth work that no job waits for.
     fn is_in_use(&self, is_needed: bool) -> bool {
         let status = self.status.borrow();
-        let period = self.services.settings.refresh_after.as_millis();
+        let period = self.settings.refresh_after.as_millis();
         let was_asked_for = status.asked_at.is_some_and(|at| u128::from(now().millis_since(at)) < period);
         self.services.is_shared && (is_needed || was_asked_for)
     }
@@ -164,7 +172,7 @@ impl Keeper {
 
     fn schedule<'a>(&'a self, state: &'a ClusterState, key: &'a ImageKey) -> Schedule<'a> {
         let node = self.services.storage.parts().node;
-        Schedule { state, settings: &self.services.settings, node, key, recipe: &self.recipe.id, now: now() }
+        Schedule { state, settings: &self.settings, node, key, recipe: &self.recipe.id, now: now() }
     }
 
     /// Does what is due now.

@@ -17,7 +17,7 @@ const TESTED_BASE: &str = "debian:13";
 /// The argument that names a mirror of the base's packages.
 pub(crate) const APT_MIRROR: &str = "APT_MIRROR";
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     /// Replaces Ubuntu as the base of all images. None gives each label its release of Ubuntu.
     pub base: Option<String>,

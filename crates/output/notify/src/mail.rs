@@ -150,10 +150,10 @@ impl Mailer {
         };
         let builder = match (egress::network().private_cas(), &self.security) {
             (Some(pem), Security::Tls) => {
-                builder.and_then(|builder| Ok(builder.tls(Tls::Wrapper(self.trusting(pem)?))))
+                builder.and_then(|builder| Ok(builder.tls(Tls::Wrapper(self.trusting(&pem)?))))
             }
             (Some(pem), Security::StartTls) => {
-                builder.and_then(|builder| Ok(builder.tls(Tls::Required(self.trusting(pem)?))))
+                builder.and_then(|builder| Ok(builder.tls(Tls::Required(self.trusting(&pem)?))))
             }
             _ => builder,
         };

@@ -159,14 +159,8 @@ impl ClusterStorage {
     /// Returns how many copies of a blob must remain when this node drops its own. None if it may not drop
     /// any.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
-        let may_delete = state.is_agreed_for_deletion(&settings::REPLICAS) && self.uses_agreed_bucket(state);
-        may_delete.then(|| state.safe_setting(&settings::REPLICAS, self.parts.replicas.into()) as u8)
-    }
-
-    /// Returns whether this node's bucket setting matches the cluster's. Also true if neither has a bucket.
-    fn uses_agreed_bucket(&self, state: &ClusterState) -> bool {
-        state.is_agreed_for_deletion(&settings::BUCKET)
-            && !state.differs_from_agreed(self.parts.node, &settings::BUCKET)
+        let replicas = state.setting_for_deletion(&settings::REPLICAS, self.parts.replicas.into())?;
+        state.has_agreed_bucket(self.parts.node).then_some(replicas as u8)
     }
 
     /// Returns whether this node moves blobs to its bucket. It does not if only this node has that bucket
@@ -177,7 +171,7 @@ impl ClusterStorage {
     }
 
     fn has_clusters_bucket(&self, state: &ClusterState) -> bool {
-        self.parts.bucket.get().is_some() && self.uses_agreed_bucket(state)
+        self.parts.bucket.get().is_some() && state.has_agreed_bucket(self.parts.node)
     }
 
     /// Returns how long the report of a finished attempt waits for its output to be replicated.

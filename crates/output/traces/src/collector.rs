@@ -3,11 +3,11 @@
 use std::time::{Duration, SystemTime};
 
 use common::text::{one_line, shorten};
-use egress::http::{read_body_prefix, root_cause};
+use egress::http::{LastingClient, read_body_prefix, root_cause};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message as _;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
-use reqwest::{Client, Response, Url, redirect};
+use reqwest::{Response, Url, redirect};
 
 use crate::{Settings, SettingsError};
 
@@ -21,7 +21,7 @@ const MIN_KEY_BYTES: usize = 4;
 
 /// A server that takes traces.
 pub struct Collector {
-    client: Client,
+    client: LastingClient,
     url: Url,
     headers: HeaderMap,
 }
@@ -57,13 +57,14 @@ impl Collector {
     /// # Errors
     /// Those certificates cannot be read.
     pub fn new(settings: &Settings) -> Result<Self, SettingsError> {
-        let client = egress::http::for_downloads()
-            // A redirect would take the key in the headers to another server.
-            .redirect(redirect::Policy::none())
-            .user_agent(concat!("Troupe-OTLP-Exporter-Rust/", env!("CARGO_PKG_VERSION")))
-            .timeout(TIMEOUT)
-            .build()
-            .map_err(SettingsError::Client)?;
+        let begin = || {
+            egress::http::for_downloads()
+                // A redirect would take the key in the headers to another server.
+                .redirect(redirect::Policy::none())
+                .user_agent(concat!("Troupe-OTLP-Exporter-Rust/", env!("CARGO_PKG_VERSION")))
+                .timeout(TIMEOUT)
+        };
+        let client = LastingClient::new(begin).map_err(SettingsError::Client)?;
         let mut headers = settings.headers.clone();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
         Ok(Self { client, url: settings.url.clone(), headers })
@@ -80,7 +81,8 @@ impl Collector {
     /// # Errors
     /// The collector has taken none of the spans.
     pub async fn send(&self, body: &[u8]) -> Result<Receipt, SendError> {
-        let request = self.client.post(self.url.clone()).headers(self.headers.clone()).body(body.to_vec());
+        let client = self.client.get().await;
+        let request = client.post(self.url.clone()).headers(self.headers.clone()).body(body.to_vec());
         let answer = request.send().await.map_err(|error| SendError::Unavailable {
             why: format!("cannot reach {}: {}", self.address(), root_cause(&error.without_url())),
             retry_after: None,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::NodeId;
-use domain::settings::{Difference, PEER_URL, Setting, SettingType, StoredValue, Value, Values};
+use domain::settings::{BUCKET, Difference, PEER_URL, Setting, SettingType, StoredValue, Value, Values};
 
 use crate::{ClusterState, JobView};
 
@@ -26,17 +26,6 @@ impl JobView {
         T::from_value(self.settings().get(&name).filter(|_| applies)?)
     }
 
-    /// Returns the stored mirror of each registry that has one.
-    #[must_use]
-    pub fn stored_mirrors(&self) -> BTreeMap<String, String> {
-        let pairs = self.agreed_setting(&domain::settings::MIRRORS).unwrap_or_default();
-        pairs
-            .iter()
-            .filter_map(|pair| pair.split_once('='))
-            .map(|(host, mirror)| (host.to_owned(), mirror.to_owned()))
-            .collect()
-    }
-
     /// Returns whether the cluster has a single node. That node's configuration applies at once, without
     /// agreement.
     #[must_use]
@@ -46,36 +35,29 @@ impl JobView {
 }
 
 impl ClusterState {
-    /// Returns the stored value, or else the largest of the adopted one, the announced ones and `own`. Code that deletes
-    /// data or demotes voters uses this value, so that it respects every member's configuration.
+    /// Returns the value by which data may be deleted, or voters demoted. None while a peer's file asks for more than
+    /// the cluster's value, or there is no such value. `own` is in this node's file, and may not be announced yet.
     #[must_use]
-    pub fn safe_setting(&self, setting: &Setting<u64>, own: u64) -> u64 {
-        if let Some(stored) = self.stored_setting(setting) {
-            return stored;
+    pub fn setting_for_deletion(&self, setting: &Setting<u64>, own: u64) -> Option<u64> {
+        let agreed = self.agreed_setting(setting);
+        if self.stored_setting(setting).is_some() || self.has_one_member() {
+            return agreed.or(Some(own));
         }
 
-        let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
+        let announced = self.announced_settings.iter();
         let announced = announced.filter_map(|(_, values)| u64::from_value(values.get(setting.name)?));
-        announced.chain(self.agreed_setting(setting)).fold(own, u64::max)
+        agreed.filter(|agreed| announced.chain([own]).all(|asked| asked <= *agreed))
     }
 
-    /// Returns whether data may be deleted because of this setting, which requires that all voters have
-    /// agreed on a value.
+    /// Returns whether the cluster has a bucket setting, even an empty one, and this node uses the same.
     #[must_use]
-    pub fn is_agreed_for_deletion<T: SettingType>(&self, setting: &Setting<T>) -> bool {
-        self.has_one_member() || self.agreed_setting(setting).is_some()
-    }
+    pub fn has_agreed_bucket(&self, node: NodeId) -> bool {
+        if self.stored_setting(&BUCKET).is_some() || self.has_one_member() {
+            return true;
+        }
 
-    /// Returns whether the node has announced a value that differs from the adopted value.
-    #[must_use]
-    pub fn differs_from_agreed<T: SettingType + PartialEq>(
-        &self,
-        node: NodeId,
-        setting: &Setting<T>,
-    ) -> bool {
-        let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
-        let own = own.filter(|_| self.stored_setting(setting).is_none());
-        own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
+        let own = self.announced_settings.get(&node).and_then(|all| all.get(BUCKET.name));
+        self.settings.get(&BUCKET.name.into()).is_some_and(|agreed| own.is_none_or(|own| own == agreed))
     }
 
     fn follows_files(&self, name: &Arc<str>) -> bool {

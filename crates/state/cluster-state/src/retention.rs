@@ -18,7 +18,7 @@ pub struct Retention {
     pub artifact_days: u64,
 }
 
-/// The times that hold in a cluster. None if nothing may be deleted, because the voters have not agreed on one.
+/// The times that hold in a cluster. None if nothing may be deleted, because the peers do not agree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgreedRetention {
     pub run_millis: Option<u64>,
@@ -68,27 +68,16 @@ impl Retention {
         values
     }
 
-    /// Returns the stored times, or else the longest that this node or any other asks for.
-    #[must_use]
-    pub fn longest_in(self, state: &ClusterState) -> Self {
-        let run_hours = state.stored_setting(&RETENTION_HOURS).unwrap_or(self.run_hours);
-        let own = Self { run_hours, ..self }.with_defaults();
-        Self {
-            run_hours: state.safe_setting(&RETENTION_HOURS, own.run_hours),
-            log_days: state.safe_setting(&LOG_DAYS, own.log_days),
-            artifact_days: state.safe_setting(&ARTIFACT_DAYS, own.artifact_days),
-        }
-    }
-
     #[must_use]
     pub fn agreed_in(self, state: &ClusterState) -> AgreedRetention {
-        let longest = self.longest_in(state);
-        let agreed = |setting, count: u64, unit| {
-            state.is_agreed_for_deletion(setting).then(|| count.saturating_mul(unit))
-        };
+        let run_hours = state.stored_setting(&RETENTION_HOURS).unwrap_or(self.run_hours);
+        let own = Self { run_hours, ..self }.with_defaults();
+
+        let millis =
+            |setting, own, unit| Some(state.setting_for_deletion(setting, own)?.saturating_mul(unit));
         AgreedRetention {
-            run_millis: agreed(&RETENTION_HOURS, longest.run_hours, DAY_MILLIS / 24),
-            log_millis: agreed(&LOG_DAYS, longest.log_days, DAY_MILLIS),
+            run_millis: millis(&RETENTION_HOURS, own.run_hours, DAY_MILLIS / 24),
+            log_millis: millis(&LOG_DAYS, own.log_days, DAY_MILLIS),
         }
     }
 }

@@ -85,10 +85,11 @@ impl<T: SettingType> Setting<T> {
 }
 
 pub const ALLOWED_ACTIONS: Setting<Vec<String>> = Setting::new("actions.allowed");
-/// Nodes announce neither this nor [`MIRRORS`], so the cluster has only a stored value.
+/// Nodes announce neither this nor the next two, so the cluster has only stored values.
 pub const ACTION_SOURCE: Setting<String> = Setting::new("actions.source");
-/// Each is `REGISTRY=MIRROR`.
-pub const MIRRORS: Setting<Vec<String>> = Setting::new("runner.mirrors");
+/// Each is `OWNER=URL`.
+pub const ACTION_SOURCES: Setting<Vec<String>> = Setting::new("actions.sources");
+pub const CAS: Setting<String> = Setting::new("network.cas");
 pub const COMMITS_ONLY: Setting<bool> = Setting::new("actions.commits_only");
 pub const PREFER_JAVASCRIPT: Setting<bool> = Setting::new("actions.prefer_javascript");
 pub const ARTIFACT_MIB: Setting<u64> = Setting::new("artifacts.artifact_mib");
@@ -113,6 +114,22 @@ pub const RETENTION_HOURS: Setting<u64> = Setting::new("queue.retention_hours");
 pub const BUCKET: Setting<String> = Setting::new("storage.bucket");
 pub const COPY_TIMEOUT_MS: Setting<u64> = Setting::new("storage.copy_timeout_ms");
 pub const REPLICAS: Setting<u64> = Setting::new("storage.replicas");
+
+/// Returns `queue` for `queue.log_days`.
+#[must_use]
+pub fn section_of(name: &str) -> &str {
+    name.split('.').next().unwrap_or_default()
+}
+
+/// Nothing is deleted or demoted because of these while a peer's file has a larger value than the cluster.
+pub const FOR_DELETION: [&str; 6] = [
+    BACKUP_KEEP.name,
+    LOG_DAYS.name,
+    MAX_VOTERS.name,
+    PROVENANCE_DAYS.name,
+    REPLICAS.name,
+    RETENTION_HOURS.name,
+];
 
 /// A setting for which members have announced different values.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -30,7 +30,7 @@ pub struct Circumstances {
 }
 
 pub async fn connect(config: &Config) -> Result<Box<Docker>, Finding> {
-    let registries = crate::engine_options::docker_options(config, &config.node.data_dir).registries;
+    let registries = crate::engine_options::registries(config).into();
     let ask = Box::pin(async {
         let options = DockerOptions { registries, ..DockerOptions::default() };
         let engine = DockerEngine::connect_with(NodeId(rand::random()), PathBuf::new(), options)?;

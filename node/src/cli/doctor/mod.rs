@@ -76,7 +76,7 @@ pub async fn run(args: &Args, options: ClusterOptions<'_>, json: bool) -> Result
         Ok(subject)
     });
     let mut findings = Vec::new();
-    let subject = match loaded {
+    let mut subject = match loaded {
         Ok(subject) => {
             let subject = find_data(subject, &mut findings).await;
             findings.extend(subject.describe());
@@ -99,6 +99,11 @@ pub async fn run(args: &Args, options: ClusterOptions<'_>, json: bool) -> Result
             findings.push(Check::Node.unchecked(format!("cannot call the node: {error}")));
             None
         });
+        if let Some(client) = &client
+            && let Some(config) = own_node::adopt_stored_settings(client, &subject.config).await
+        {
+            subject.config = config;
+        }
         let examination = Examination { args, subject: &subject, docker, client };
         let interrupts = Interrupts::listen()?;
         tokio::select! {

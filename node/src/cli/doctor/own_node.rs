@@ -4,7 +4,8 @@ use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt as _;
 
-use api::dto::{ConnectionCheckView, FindingView, HealthView, NodeView};
+use api::dto::{ConfigSource, ConfigView, ConnectionCheckView, FindingView, HealthView, NodeView};
+use api::operations::config::ListConfig;
 use api::operations::connections::{CheckConnection, ListConnections};
 use api::operations::nodes::{GetHealth, ListNodes};
 use api::operations::probes::Ready;
@@ -15,7 +16,7 @@ use super::finding::{Check, Finding, PATIENCE, blocking, read_text, within};
 use super::subject::{Stage, Subject};
 use crate::cli::setup::{local_url, self_signed};
 use crate::cli::{Client, Failure, output};
-use crate::config::{Config, Role};
+use crate::config::{Config, Role, stored};
 
 const READ_LOG: &str = "read the node's log, as with `journalctl -u troupe`";
 
@@ -29,6 +30,21 @@ pub fn client(config: &Config, options: ClusterOptions<'_>) -> Result<Client, Fa
         return Ok(client);
     }
     Client::with_ca(&addrs, &read_text(config.node.data_dir.join(raft_store::TOKEN_FILE)), options.ca)
+}
+
+/// Returns the node's configuration with the cluster's stored settings, and trusts their CAs. None if the node does
+/// not list them, as a worker does not.
+pub async fn adopt_stored_settings(client: &Client, file: &Config) -> Option<Config> {
+    let listed = within(PATIENCE / 2, client.get(&ListConfig {})).await.ok()?.items;
+    let known = file.shared_values();
+    let parse = |one: ConfigView| {
+        let value = stored::parse_like(known.get(one.name.as_str())?, &one.value).ok()?;
+        (one.source == ConfigSource::Stored).then_some((one.name, value))
+    };
+
+    let config = file.with_overrides(&listed.into_iter().filter_map(parse).collect()).ok()?;
+    config.network.adopt().ok()?;
+    Some(config)
 }
 
 pub async fn list_nodes(client: &Client) -> Option<Vec<NodeView>> {

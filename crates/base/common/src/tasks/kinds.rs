@@ -248,6 +248,8 @@ tasks! {
         "get a current runner image",
         "see `troupe image`, and check the Docker engine of that node",
     ).expiry_minutes(120),
+    Registries => task("registries", "pull from a registry", "check that registry, or store a mirror in runner.mirrors")
+        .expiry_minutes(10),
 }
 
 impl Task {

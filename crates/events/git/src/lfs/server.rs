@@ -354,7 +354,7 @@ impl Server {
             builder.connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT)
         };
         let checked = CheckedClient::with_timeouts(trust, timeouts).map_err(ConnectionError::Client)?;
-        let client = checked.for_url(url.as_str()).await.map_err(ConnectionError::Refused)?.clone();
+        let client = checked.for_url(url.as_str()).await.map_err(ConnectionError::Refused)?;
         clients.insert(origin, client.clone());
         Ok(client)
     }

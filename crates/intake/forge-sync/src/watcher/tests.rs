@@ -146,7 +146,7 @@ impl Organization {
             version,
             INTERVAL,
             TaskBoard::default(),
-            Arc::new(Vec::new),
+            common::live::Live::default(),
         ))
         .await
     }

@@ -68,7 +68,7 @@ pub struct MemberRemoved {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferLeader {
-    /// Name or ID of a voter. If omitted, the voter with the most complete log leads.
+    /// Name or ID of a voter. If omitted, the leader chooses a sound voter that keeps up.
     #[serde(default)]
     pub to: Option<String>,
 }

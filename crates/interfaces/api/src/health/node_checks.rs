@@ -7,7 +7,7 @@ use actors::fitness::Obstacle;
 use cluster_state::UnsupportedRelease;
 use common::text::relative;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
-use domain::settings::Difference;
+use domain::settings::{Difference, Value};
 use domain::{LogIndex, NodeId, Timestamp};
 
 use super::assessment::Severity::{Critical, Notice, Warning};
@@ -236,12 +236,19 @@ pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
     expiring.collect()
 }
 
+fn holds_deletion_back(name: &str, agreed: &Value, announced: &BTreeMap<&Value, Vec<NodeId>>) -> bool {
+    domain::settings::FOR_DELETION.contains(&name) && announced.keys().any(|asked| *asked > agreed)
+}
+
 pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
     let names_of = |ids: &[NodeId]| names(facts, |member| ids.contains(&member.id));
     let finding = |Difference { name, agreed, values }: Difference<'_>| {
         let each = values.iter().map(|(value, ids)| format!("{value} on {}", join_names(&names_of(ids))));
         let effect = match agreed {
             _ if is_per_node_setting(name) => "each node uses its own".to_owned(),
+            Some(agreed) if holds_deletion_back(name, agreed, &values) => {
+                format!("the cluster keeps {agreed}, but deletes or demotes nothing because of it")
+            }
             Some(agreed) => format!("the cluster keeps {agreed}"),
             None => "the voters have never agreed, so nothing is deleted or demoted because of it".to_owned(),
         };

@@ -116,7 +116,7 @@ const CONFIG_VALUE: &[Field] = &[
         "value",
         Text,
         "Value",
-        "Write it as config.queue.log_days = 30, with the name and the type that `troupe cluster config` shows.",
+        "Write it as config.queue.log_days = 30, with a name that `troupe cluster config` shows.",
     ),
     Field::new(
         "secret",

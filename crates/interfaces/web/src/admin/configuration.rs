@@ -6,6 +6,7 @@ use api::settings::Topic;
 use api::{Answer, Problem};
 use common::text::count;
 use common::{duration, size};
+use domain::settings::{CAS, section_of};
 use maud::{Markup, html};
 
 use super::{CONFIGURATION, checklist, stored};
@@ -44,7 +45,8 @@ pub(super) fn config_card(title: &str, settings: &[ConfigView]) -> Markup {
         }
     };
 
-    let mut sections = Vec::from_iter(settings.iter().filter(|one| one.storable).map(section_of));
+    let mut sections =
+        Vec::from_iter(settings.iter().filter(|one| one.storable).map(|one| section_of(&one.name)));
     sections.dedup();
     let changes = html! {
         p.more {
@@ -54,13 +56,9 @@ pub(super) fn config_card(title: &str, settings: &[ConfigView]) -> Markup {
     card(title, html! { (table(title, &["Setting", "Value", "Source", "Meaning"], "", rows)) (changes) })
 }
 
-fn section_of(setting: &ConfigView) -> &str {
-    setting.name.split('.').next().unwrap_or_default()
-}
-
 async fn selected(visit: &Visit) -> Result<Vec<ConfigView>, Problem> {
     let mut settings = visit.get(ListConfig {}).await?.items;
-    settings.retain(|one| one.storable && section_of(one) == visit.query("section"));
+    settings.retain(|one| one.storable && section_of(&one.name) == visit.query("section"));
     if settings.is_empty() {
         return Err(Problem::not_found("section of the settings", &visit.query("section")));
     }
@@ -72,7 +70,13 @@ pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<P
     let body = html! {
         @for ConfigView { name, value, secret, .. } in &selected(visit).await? {
             @let help = manual::describe_setting(&reference, name).unwrap_or_default();
-            @if *secret { (fields.secret(name, name, "Leave it empty to keep what is there.")) } @else { (fields.text(name, name, help, value)) }
+            @if *secret {
+                (fields.secret(name, name, "Leave it empty to keep what is there."))
+            } @else if name == CAS.name {
+                (fields.lines(name, name, "Paste the text of a PEM file.", value))
+            } @else {
+                (fields.text(name, name, help, value))
+            }
         }
         p.muted { "What you change here applies to all nodes at once, and overrides their files." }
     };
@@ -91,9 +95,10 @@ pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<P
 pub(crate) async fn change(visit: &Visit, form: &Form) -> Answer {
     let mut changes = ConfigChanges::default();
     for ConfigView { name, value, secret, .. } in selected(visit).await? {
-        let typed = form.get(&name);
+        // Browsers end each line with CR LF.
+        let typed = form.get(&name).replace('\r', "");
         if typed != if secret { "" } else { &value } {
-            changes.set.insert(name.clone(), typed.to_owned());
+            changes.set.insert(name.clone(), typed);
         }
     }
 
@@ -117,6 +122,7 @@ pub fn describe_value(name: &str, text: &str) -> String {
         "" | "[]" | "{}" => return "none".to_owned(),
         "true" => return "yes".to_owned(),
         "false" => return "no".to_owned(),
+        _ if text.contains('\n') => return count(text.lines().count(), "line"),
         _ => {}
     }
 

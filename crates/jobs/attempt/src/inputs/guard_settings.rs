@@ -119,11 +119,9 @@ fn proxy(url: &Url) -> Option<Proxy> {
 }
 
 fn known_hosts(node: &NodeServices, job: JobId) -> Vec<HostRule> {
-    let mut urls = node.options.mirror_urls.clone();
+    let mut urls = node.options.mirror_urls.get();
     urls.extend(encrypted_proxies().map(Url::to_string));
     let state = node.replica.view();
-    urls.extend(state.agreed_setting(&domain::settings::ACTION_SOURCE));
-    urls.extend(state.stored_mirrors().values().map(|mirror| format!("https://{mirror}")));
     if let Some(repo) = state.repo_of(job.run).and_then(|id| state.repos().get(&id)) {
         let forge = forge_urls(repo);
         urls.extend([repo.clone_url.to_string(), forge.server, forge.api]);

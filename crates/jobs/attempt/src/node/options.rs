@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::Retention;
+use common::live::Live;
 use containers::eviction::Budget;
 use domain::{Labels, NodeId, NodeName, Policy, RepoName};
 use expansion::isolation::Isolation;
@@ -30,16 +31,11 @@ pub struct Options {
     pub budget: Budget,
     /// Mirrors keep the commits of runs this long.
     pub retention: Retention,
-    /// The image for jobs that name no image.
-    pub default_image: String,
-    /// The image that runs a job's own Docker engine.
-    pub engine_image: String,
+    pub images: Live<ConfiguredImages>,
     /// What the firewall opens to jobs.
     pub reachable: Vec<containers::Reachable>,
     /// The mirrors that the configuration names. Jobs of forks may reach them at private addresses.
-    pub mirror_urls: Vec<String>,
-    /// Images by label, for jobs that name no image.
-    pub images: BTreeMap<String, String>,
+    pub mirror_urls: Live<Vec<String>>,
     /// The devices that this node offers, by kind.
     pub devices: BTreeMap<Arc<str>, DeviceKind>,
     /// Time between TERM and KILL.
@@ -75,20 +71,25 @@ pub struct Preparation {
     pub slots: usize,
 }
 
-impl Options {
+#[derive(Debug, Clone, Default)]
+pub struct ConfiguredImages {
+    /// For jobs that name no image.
+    pub default: String,
+    /// For such jobs too, and before `default`.
+    pub by_label: BTreeMap<String, String>,
+    /// Runs a job's own Docker engine.
+    pub engine: String,
+}
+
+impl ConfiguredImages {
     /// Returns the image that an administrator has chosen for a job that names none. The order is: the queue policy's image for the repository
     /// or labels, this node's image for a label, the policy's default, this node's default. Ad hoc jobs
     /// ignore the policy.
-    pub(crate) fn chosen_image(
-        &self,
-        policy: &Policy,
-        repo: Option<&RepoName>,
-        labels: &Labels,
-    ) -> Option<String> {
+    pub(crate) fn choose(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> Option<String> {
         let from_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
-        let from_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
+        let from_node = || labels.iter().find_map(|label| self.by_label.get(label)).map(String::as_str);
         let default = policy.machines.defaults.image.as_deref().filter(|_| repo.is_some());
-        let own_default = Some(self.default_image.as_str()).filter(|image| *image != BARE_IMAGE);
+        let own_default = Some(self.default.as_str()).filter(|image| *image != BARE_IMAGE);
         from_policy.as_deref().or_else(from_node).or(default).or(own_default).map(str::to_owned)
     }
 }

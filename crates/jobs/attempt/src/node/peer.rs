@@ -97,9 +97,6 @@ pub trait PeerServices: Send + Sync {
     /// Answers what the attempt asks the forge's API about runs.
     fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer>;
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>>;
-    /// Returns the largest `caches.repository_mib` of any member, in bytes. A worker returns the agreed value, and its
-    /// peer applies the largest when a cache is added.
-    fn largest_cache_quota(&self) -> u64;
     /// Returns false if no other node can run a rootless engine. A worker knows no other node, and returns true.
     fn may_run_engine_elsewhere(&self) -> bool;
 }

@@ -82,7 +82,7 @@ impl NodeServices {
 
     /// Returns the image for a job that names none.
     pub(crate) fn image_for_job(&self, state: &JobView, repo: Option<&Repo>, labels: &Labels) -> String {
-        let chosen = self.options.chosen_image(state.policy(), repo.map(|repo| &repo.name), labels);
+        let chosen = self.options.images.get().choose(state.policy(), repo.map(|repo| &repo.name), labels);
         let images = self.runner_images.get().filter(|_| repo.is_some());
         chosen.or_else(|| Some(images?.image_for_labels(labels))).unwrap_or_else(|| BARE_IMAGE.to_owned())
     }
@@ -92,8 +92,9 @@ impl NodeServices {
         let has_slots = state.nodes().get(&self.options.node).is_some_and(|node| node.capacity.slots > 0);
         let policy = &state.policy().machines;
         let name = runner_image::DEFAULT_NAME;
-        let is_chosen = self.options.default_image != BARE_IMAGE
-            || self.options.images.contains_key(name)
+        let configured = self.options.images.get();
+        let is_chosen = configured.default != BARE_IMAGE
+            || configured.by_label.contains_key(name)
             || policy
                 .labels
                 .get(name)
@@ -121,11 +122,10 @@ impl NodeServices {
         agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
     }
 
-    /// Returns a repository's cache quota in bytes. Unless one is stored, uses the largest of any member,
-    /// because caches over the quota are deleted.
+    /// Returns a repository's cache quota in bytes.
     pub fn caches_quota(&self) -> u64 {
-        let stored = self.replica.view().stored_setting(&domain::settings::CACHES_REPOSITORY_MIB);
-        stored.map_or_else(|| self.options.caches_bytes.max(self.peer.largest_cache_quota()), |mib| mib << 20)
+        let agreed = self.replica.view().agreed_setting(&domain::settings::CACHES_REPOSITORY_MIB);
+        agreed.map_or(self.options.caches_bytes, |mib| mib << 20)
     }
 
     pub(crate) fn public_url(&self) -> String {

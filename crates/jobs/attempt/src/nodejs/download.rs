@@ -39,15 +39,15 @@ impl<'a> Download<'a> {
     /// Fails if no download URL is set for this runtime, or if this machine's certificates cannot be read.
     pub(super) fn new(options: &'a Options, runtime: Runtime) -> Result<Self, Error> {
         let url = match runtime.build {
-            Build::Glibc | Build::Foreign(_) => &options.url,
-            Build::Musl => &options.musl_url,
+            Build::Glibc | Build::Foreign(_) => options.url.get(),
+            Build::Musl => options.musl_url.get(),
         };
         if url.is_empty() {
             return Err(Error::NoUrl { major: runtime.major, name: runtime.program() });
         }
         let http =
             egress::http::for_downloads().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
-        let http = http.map_err(|error| failed(runtime, url, root_cause(error)))?;
+        let http = http.map_err(|error| failed(runtime, &url, root_cause(error)))?;
         Ok(Self { options, runtime, http })
     }
 
@@ -71,13 +71,14 @@ impl<'a> Download<'a> {
 
     async fn find_newest_archive(&self) -> Result<Archive, Error> {
         let Runtime { major, build } = self.runtime;
-        let official = format!("{}/latest-v{major}.x", self.options.url.trim_end_matches('/'));
+        let official = format!("{}/latest-v{major}.x", self.options.url.get().trim_end_matches('/'));
         if build != Build::Musl {
             return self.archive_in(&official, build).await;
         }
         let official = self.archive_in(&official, Build::Glibc).await;
         // Prefer the version that glibc images get, if it has a musl build.
-        let server = self.options.musl_url.trim_end_matches('/');
+        let musl_url = self.options.musl_url.get();
+        let server = musl_url.trim_end_matches('/');
         if let Ok(Archive { version, .. }) = official
             && let Ok(same) = self.archive_in(&format!("{server}/{version}"), build).await
         {

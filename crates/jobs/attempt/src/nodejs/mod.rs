@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::live::Live;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 use parking_lot::Mutex;
@@ -44,10 +45,10 @@ pub struct Options {
     pub directory: PathBuf,
     /// Base URL for downloading runtimes that `directory` lacks, such as <https://nodejs.org/dist>. Leave it
     /// empty to disable these downloads.
-    pub url: String,
+    pub url: Live<String>,
     /// Base URL of the musl builds, such as <https://unofficial-builds.nodejs.org/download/release>. These
     /// builds need the `libstdc++` package in the job's image.
-    pub musl_url: String,
+    pub musl_url: Live<String>,
     /// Downloaded runtimes are kept here.
     pub cache: PathBuf,
     /// Timeout for each request, including reading the response body.

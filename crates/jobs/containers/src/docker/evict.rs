@@ -162,7 +162,7 @@ impl Engine {
     /// Marks the `needed` images as used, along with the images and volumes of every container on the engine,
     /// whoever created it.
     async fn touch_used_items(&self, needed: &[String]) -> Result<(), Error> {
-        for image in needed.iter().chain(self.images.own()) {
+        for image in needed.iter().chain(&self.images.own()) {
             if let Some(id) = self.images.local_id(image).await? {
                 self.ledger.touch(Kind::Image, &id);
             }

@@ -1,7 +1,7 @@
 //! Finds local images, and pulls images with a timeout for stalled pulls.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -15,13 +15,14 @@ use parking_lot::Mutex;
 
 use super::super::Error;
 use super::classify_error;
-use super::confirmations::{Confirmations, Question};
+use super::confirmations::Confirmations;
 use super::options::DockerOptions;
 use super::responses::parse_leniently;
 
 use super::ledger::Ledger;
 use super::private_images::PrivateImages;
 use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_url_safe_auth};
+use super::registry_outages::RegistryOutages;
 use super::registry_relay::RegistryRelay;
 use super::start_watch::StartWatch;
 use super::tags::OUTAGE_LIMIT;
@@ -76,12 +77,11 @@ pub(super) struct Images {
     pub(super) registries: Registries,
     pub(super) relay: Arc<RegistryRelay>,
     pub(super) confirmations: Arc<Confirmations>,
-    /// The questions that have recently waited long for a registry in vain, and when they gave up.
-    pub(super) unanswered: Mutex<BTreeMap<Question, (Instant, PullFailure)>>,
+    pub(super) outages: RegistryOutages,
     pub(super) private: PrivateImages,
     pub(super) ledger: Arc<Ledger>,
     /// Images named in the node's configuration; every job may use them.
-    own: Vec<String>,
+    own: common::live::Live<Vec<String>>,
     /// One lock per image that is currently being worked on or waited for.
     locks: Mutex<HashMap<String, Weak<ImageLock>>>,
 }
@@ -136,7 +136,7 @@ impl Images {
             registries,
             relay,
             confirmations: Arc::new(confirmations),
-            unanswered: Mutex::default(),
+            outages: RegistryOutages::new(options),
             private,
             ledger,
             own,
@@ -187,12 +187,12 @@ impl Images {
         Ok((id, triggers))
     }
 
-    pub(super) fn own(&self) -> &[String] {
-        &self.own
+    pub(super) fn own(&self) -> Vec<String> {
+        self.own.get()
     }
 
     pub(super) fn is_configured(&self, image: &str) -> bool {
-        self.own.iter().any(|own| own == image)
+        self.own().iter().any(|own| own == image)
     }
 
     /// Returns the local image that a job names, if present. Rejects image ids and the names of
@@ -310,7 +310,8 @@ impl Images {
         let stall = if has_copy { self.stall.min(STALL_TIMEOUT_WITH_COPY) } else { self.stall };
         let mut mirror_error = None;
         if let Some(mirrored) = self.registries.mirrored(image).filter(|_| job_credentials.is_none()) {
-            match self.pull_from_mirror(image, &mirrored, stall).await {
+            let pull = self.pull_from_mirror(image, &mirrored, stall);
+            match self.outages.take_turn(&mirrored, has_copy, pull).await {
                 Err(Error::ImageMissing { why, .. }) => mirror_error = Some(why),
                 pulled => {
                     pulled?;
@@ -328,8 +329,8 @@ impl Images {
             explicit => explicit,
         };
         let pulled = match has_copy {
-            true => self.pull_once(image, credentials, stall).await,
-            false => self.pull_with_retries(image, credentials).await,
+            true => self.outages.take_turn(image, true, self.pull_once(image, credentials, stall)).await,
+            false => self.outages.take_turn(image, false, self.pull_with_retries(image, credentials)).await,
         };
         let mut pulled = pulled.map_err(PullError::from);
         if let (Err(PullError::Registry(failure)), Some(mirror_error)) = (&mut pulled, mirror_error) {
@@ -387,18 +388,23 @@ impl Images {
             query::CreateImageOptions { from_image: Some(image.to_owned()), tag, ..Default::default() };
         let mut progress = self.long_timeout_client.create_image(Some(options), None, credentials);
         loop {
-            match tokio::time::timeout(stall, progress.next()).await {
+            let since = Instant::now();
+            let error = match tokio::time::timeout(stall, progress.next()).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(Ok(_))) => {}
-                Ok(Some(Err(error))) => return Err(classify_error::pull_error(image, &error)),
-                Err(_) => {
-                    let why = format!(
-                        "pull stalled: no data for {}",
-                        common::duration::format(stall.as_millis() as u64)
-                    );
-                    return Err(Error::ImageMissing { image: image.to_owned(), why });
+                Ok(Some(Ok(_))) => {
+                    self.outages.record_answer(image);
+                    continue;
                 }
-            }
+                Ok(Some(Err(error))) => classify_error::pull_error(image, &error),
+                Err(_) => {
+                    let time = common::duration::format(stall.as_millis() as u64);
+                    let why = format!("pull stalled: no data for {time}");
+                    Error::ImageMissing { image: image.to_owned(), why }
+                }
+            };
+
+            self.outages.record_error(image, &error, since.elapsed());
+            return Err(error);
         }
     }
 }

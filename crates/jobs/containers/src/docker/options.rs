@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use common::live::Live;
+use common::tasks::TaskBoard;
+
 use super::registries::Registry;
 use crate::Reachable;
 use crate::eviction::Budget;
@@ -22,9 +25,7 @@ pub struct DockerOptions {
     /// For how long after a registry's answer a tag is not checked again. [`crate::Freshness::Confirmed`] ignores it.
     pub pull_after: Duration,
     /// Mirrors and credentials, keyed by registry host.
-    pub registries: BTreeMap<String, Registry>,
-    /// The mirrors that the cluster has stored, by registry. They replace those in `registries`.
-    pub stored_mirrors: common::live::Live<BTreeMap<String, String>>,
+    pub registries: Live<BTreeMap<String, Registry>>,
     /// `UID:GID` for containers that see a workspace and whose workflow names no user. None uses the image's
     /// user.
     pub user: Option<String>,
@@ -34,7 +35,7 @@ pub struct DockerOptions {
     /// A directory for the network guard's socket. None turns the guard off, and so does a node without firewall rules.
     pub network_guard: Option<PathBuf>,
     /// Images named in the node's configuration. Every job may use them, however they were pulled.
-    pub own_images: Vec<String>,
+    pub own_images: Live<Vec<String>>,
     /// File that lists the images pulled with credentials. `None` keeps the list only in memory.
     pub private_images: Option<PathBuf>,
     /// File that lists the tags that registries have confirmed. `None` keeps the list only in memory.
@@ -47,6 +48,8 @@ pub struct DockerOptions {
     pub engine_capabilities: Vec<String>,
     /// What may be labelled for SELinux. `None` labels nothing.
     pub own_folders: Option<OwnFolders>,
+    /// Hears of registries that do not answer.
+    pub tasks: TaskBoard,
 }
 
 /// The folders that belong to the node. No others are ever relabelled, because that can break other programs.
@@ -65,18 +68,18 @@ impl Default for DockerOptions {
             pull_stall: Duration::from_secs(300),
             pull_pauses: [2, 10, 30].map(Duration::from_secs),
             pull_after: Duration::ZERO,
-            registries: BTreeMap::new(),
-            stored_mirrors: BTreeMap::new().into(),
+            registries: Live::default(),
             user: None,
             reachable: None,
             network_guard: None,
-            own_images: Vec::new(),
+            own_images: Live::default(),
             private_images: None,
             confirmations: None,
             ledger: None,
             budget: Budget::default(),
             engine_capabilities: vec!["ALL".to_owned()],
             own_folders: None,
+            tasks: TaskBoard::default(),
         }
     }
 }

@@ -26,28 +26,21 @@ pub struct Registry {
 
 /// Registry settings, keyed by host.
 #[derive(Debug)]
-pub(super) struct Registries {
-    own: BTreeMap<String, Registry>,
-    stored_mirrors: common::live::Live<BTreeMap<String, String>>,
-}
+pub(super) struct Registries(common::live::Live<BTreeMap<String, Registry>>);
 
 impl Registries {
     pub(super) fn new(options: &super::DockerOptions) -> Self {
-        Self { own: options.registries.clone(), stored_mirrors: options.stored_mirrors.clone() }
+        Self(options.registries.clone())
     }
 
-    fn mirrors(&self) -> BTreeMap<String, String> {
-        let mut all =
-            BTreeMap::from_iter(self.own.iter().map(|(host, one)| (host.clone(), one.mirror.clone())));
-        all.extend(self.stored_mirrors.get());
-        all.retain(|_, mirror| !mirror.is_empty());
-        all
+    fn get(&self, host: &str) -> Option<Registry> {
+        self.0.get().remove(host)
     }
 
     /// Returns the image's name at its registry's mirror, or `None` if there is no mirror.
     pub(super) fn mirrored(&self, image: &str) -> Option<String> {
         let (host, path) = split(image);
-        let mirror = self.mirrors().remove(host)?;
+        let mirror = self.get(host).filter(|one| !one.mirror.is_empty())?.mirror;
         Some(format!("{}/{path}", mirror.trim_end_matches('/')))
     }
 
@@ -55,37 +48,32 @@ impl Registries {
     /// the node's mirror and login too.
     pub(super) fn has_own_access(&self, image: &str) -> bool {
         let host = split(image).0;
-        host != HUB && (self.own.contains_key(host) || self.mirrors().contains_key(host))
+        host != HUB && self.get(host).is_some()
     }
 
     pub(super) fn has_hub_login(&self) -> bool {
-        self.own.get(HUB).is_some_and(|hub| !hub.user.is_empty())
+        self.get(HUB).is_some_and(|hub| !hub.user.is_empty())
     }
 
     /// Lists the registries from which the node pulls for the engines of jobs.
     pub(super) fn relayed_hosts(&self) -> Vec<String> {
-        let mut hosts = std::collections::BTreeSet::from_iter(self.mirrors().into_keys());
-        hosts.extend(self.has_hub_login().then(|| HUB.to_owned()));
-        hosts.into_iter().collect()
+        let mut all = self.0.get();
+        all.retain(|host, one| !one.mirror.is_empty() || host == HUB && !one.user.is_empty());
+        all.into_keys().collect()
     }
 
     pub(super) async fn credentials(&self, image: &str) -> Result<Option<DockerCredentials>, Error> {
         let host = split(image).0;
-        let Some(Registry { user, password_file, .. }) =
-            self.own.get(host).filter(|one| !one.user.is_empty())
+        let Some(Registry { user, password_file, .. }) = self.get(host).filter(|one| !one.user.is_empty())
         else {
             return Ok(None);
         };
-        let password = tokio::fs::read_to_string(password_file).await.map_err(|error| Error::Machine {
+        let password = tokio::fs::read_to_string(&password_file).await.map_err(|error| Error::Machine {
             action: "read the password of a registry",
             why: with_context(password_file.display().to_string(), error),
         })?;
         let password = common::text::trim_secret(&password).to_owned();
-        Ok(Some(DockerCredentials {
-            username: Some(user.clone()),
-            password: Some(password),
-            ..Default::default()
-        }))
+        Ok(Some(DockerCredentials { username: Some(user), password: Some(password), ..Default::default() }))
     }
 }
 
@@ -138,7 +126,7 @@ mod tests {
         let mirror = |mirror: &str| Registry { mirror: mirror.to_owned(), ..Registry::default() };
         let all = [(HUB, mirror("near.example/hub/")), ("far.example:5000", mirror("near.example"))];
         let registries = Registries::new(&crate::DockerOptions {
-            registries: all.map(|(host, one)| (host.to_owned(), one)).into(),
+            registries: BTreeMap::from(all.map(|(host, one)| (host.to_owned(), one))).into(),
             ..Default::default()
         });
         for (image, mirrored) in [

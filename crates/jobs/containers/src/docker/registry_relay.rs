@@ -135,7 +135,8 @@ impl RegistryRelay {
         let client = self.client(&source.host).await?;
         let wanted = request.headers.iter().filter(|(name, _)| [ACCEPT, RANGE].contains(name));
         let headers = HeaderMap::from_iter(wanted.map(|(name, value)| (name.clone(), value.clone())));
-        let begin = |url: &str| client.http.request(request.method.clone(), url).headers(headers.clone());
+        let http = client.http.get().await;
+        let begin = |url: &str| http.request(request.method.clone(), url).headers(headers.clone());
         let known = self.tokens.lock().get(source).cloned();
         let send = |url: &str| known.iter().fold(begin(url), RequestBuilder::bearer_auth).send();
         let mut url = source.url("https", &client.server, object);
@@ -172,7 +173,7 @@ impl RegistryRelay {
         let scope = format!("repository:{}:pull", source.repository);
         let mut query = vec![("scope", scope.as_str())];
         query.extend(bearer_parameter(challenge, "service").map(|service| ("service", service)));
-        let answer = with_login(client.http.get(realm).query(&query), login).send().await?;
+        let answer = with_login(client.http.get().await.get(realm).query(&query), login).send().await?;
         let status = answer.status();
         let body: Value =
             serde_json::from_slice(&read_body_prefix(answer, MAX_TOKEN_BYTES).await).unwrap_or_default();

@@ -16,10 +16,6 @@ use crate::{Error, Freshness, ReadyImage};
 
 /// For how long after a registry's answer [`Freshness::Recent`] accepts its image during an outage.
 pub(super) const OUTAGE_LIMIT: Duration = Duration::from_secs(24 * 3600);
-/// A request that fails faster is cheap enough for every job to repeat.
-const LONG_WAIT: Duration = Duration::from_secs(5);
-/// For how long after a long wait in vain the jobs that can do without an answer do not ask again.
-const OUTAGE_PAUSE: Duration = Duration::from_secs(120);
 
 /// What the engine has under the name that a job asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,13 +82,9 @@ impl Images {
         let takes_any = freshness == Freshness::Any && matches!(copy, LocalCopy::Own | LocalCopy::Foreign(_));
         let has_fallback = recent.is_some() || takes_any;
         let shared_failure = last_failure.as_ref().filter(|(at, _)| is_anonymous && *at >= since);
-        let known_failure = match shared_failure {
-            Some((_, failure)) => Some(failure.clone()),
-            None => self.recent_outage(&question).filter(|_| has_fallback),
-        };
-        let failure = match known_failure {
-            Some(failure) => failure,
-            None => match self.ask(&question, credentials, &copy, has_fallback).await {
+        let failure = match shared_failure {
+            Some((_, failure)) => failure.clone(),
+            None => match Box::pin(self.confirm(&question, credentials, &copy, has_fallback)).await {
                 Ok(name) => return Ok(ReadyImage::new(name)),
                 Err(PullError::Engine(error)) => return Err(error),
                 Err(PullError::Registry(failure)) if is_anonymous => {
@@ -187,35 +179,6 @@ impl Images {
         Ok(Some(answer))
     }
 
-    fn recent_outage(&self, question: &Question) -> Option<PullFailure> {
-        let mut unanswered = self.unanswered.lock();
-        unanswered.retain(|_, (at, _)| at.elapsed() < OUTAGE_PAUSE);
-        unanswered.get(question).map(|(_, failure)| failure.clone())
-    }
-
-    /// Like [`Self::confirm`], and remembers a long wait in vain.
-    async fn ask(
-        &self,
-        question: &Question,
-        credentials: Option<DockerCredentials>,
-        copy: &LocalCopy,
-        has_fallback: bool,
-    ) -> Result<String, PullError> {
-        let began = Instant::now();
-        let answer = Box::pin(self.confirm(question, credentials, copy, has_fallback)).await;
-
-        let was_long = began.elapsed() >= LONG_WAIT.min(self.stall);
-        match &answer {
-            Err(PullError::Registry(failure)) if failure.is_outage && was_long => {
-                self.unanswered.lock().insert(question.clone(), (Instant::now(), failure.clone()));
-            }
-            _ => {
-                self.unanswered.lock().remove(question);
-            }
-        }
-        answer
-    }
-
     /// Asks the registry, and pulls what is missing. Returns the name under which the engine then has the image.
     async fn confirm(
         &self,
@@ -249,7 +212,13 @@ impl Images {
         digests: &[String],
         has_fallback: bool,
     ) -> Result<String, PullError> {
-        let name = match self.relay.digest(image).await {
+        let mirrored = self.registries.mirrored(image);
+        let is_silent =
+            mirrored.as_deref().into_iter().chain([image]).all(|name| self.outages.is_silent(name));
+        // With a fallback, the pull below then fails at once.
+        let digest = if is_silent && has_fallback { None } else { self.relay.digest(image).await };
+
+        let name = match digest {
             Some(digest) if digests.contains(&digest) => return Ok(image.to_owned()),
             Some(digest) => format!("{image}@{digest}"),
             // The engine may reach a registry that this process does not. If not, its error says why.

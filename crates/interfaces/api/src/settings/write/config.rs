@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use domain::settings::section_of;
 use serde_json::Value;
 
 use super::{NO_SECRET, Writer};
@@ -14,6 +15,10 @@ impl Writer<'_> {
     pub(super) async fn put_config(&mut self) -> Result<(), Problem> {
         let plan = self.plan;
         let is_config = |key: &&Key| key.kind().topic == Topic::Config;
+        if !plan.listed.keys().chain(&plan.removals).any(|key| is_config(&key)) {
+            return Ok(());
+        }
+
         let secrets = self.call.api.config.list().into_iter().filter(|setting| setting.secret);
         let secrets = BTreeSet::from_iter(secrets.map(|setting| setting.name));
 
@@ -32,11 +37,11 @@ impl Writer<'_> {
                 changes.set.insert(name, secret);
             } else if !self.stored.contains_key(key) {
                 self.report_missing(key, "", NO_SECRET);
-                incomplete_sections.push(format!("{}.", key.path()[1]));
+                incomplete_sections.push(section_of(&name).to_owned());
             }
         }
         // A server without its credential would be refused.
-        changes.set.retain(|name, _| !incomplete_sections.iter().any(|section| name.starts_with(section)));
+        changes.set.retain(|name, _| !incomplete_sections.iter().any(|section| section_of(name) == section));
 
         for key in plan.removals.iter().filter(is_config) {
             changes.unset.push(name_of(key));

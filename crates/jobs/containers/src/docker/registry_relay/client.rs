@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::models::RegistryServiceConfig;
-use reqwest::{Certificate, Client};
+use egress::http::LastingClient;
+use reqwest::Certificate;
 
 const CERTIFICATES: &str = "/etc/docker/certs.d";
 /// Short, so that the next source is asked before the job's engine gives up on the node.
@@ -16,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct RegistryClient {
     pub(super) server: String,
     /// Follows redirects, and takes no login along to another server.
-    pub(super) http: Client,
+    pub(super) http: LastingClient,
     pub(super) is_insecure: bool,
 }
 
@@ -33,13 +34,17 @@ impl RegistryClient {
         let is_local = name == "localhost" || address.is_some_and(|address| address.is_loopback());
         let listed = engine.index_configs.as_ref().and_then(|all| all.get(host));
         let is_insecure = is_local || listed.is_some_and(|index| index.secure == Some(false));
-        let builder = egress::http::for_downloads()
-            .tls_certs_merge(read_certificates(host))
-            .tls_danger_accept_invalid_certs(is_insecure)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(stall);
-        let builder = if is_local { builder.no_proxy() } else { builder };
-        Ok(Self { server, http: builder.build()?, is_insecure })
+        let certificates = read_certificates(host);
+
+        let begin = move || {
+            let builder = egress::http::for_downloads()
+                .tls_certs_merge(certificates.clone())
+                .tls_danger_accept_invalid_certs(is_insecure)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .read_timeout(stall);
+            if is_local { builder.no_proxy() } else { builder }
+        };
+        Ok(Self { server, http: LastingClient::new(begin)?, is_insecure })
     }
 }
 

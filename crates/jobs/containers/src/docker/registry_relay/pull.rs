@@ -95,7 +95,10 @@ mod tests {
         };
         let all = [(HUB, "near.example/hub"), ("far.example:5000", "near.example"), ("near.example", "")];
         let registries = Registries::new(&crate::DockerOptions {
-            registries: all.map(|(host, mirror)| (host.to_owned(), with_login(mirror))).into(),
+            registries: std::collections::BTreeMap::from(
+                all.map(|(host, mirror)| (host.to_owned(), with_login(mirror))),
+            )
+            .into(),
             ..Default::default()
         });
         assert_eq!(registries.relayed_hosts(), [HUB, "far.example:5000"]);
