@@ -305,7 +305,7 @@ fn runner_images(
     executor.image_builder()?;
     let user = &config.runner.user;
     Some(RunnerImages::new(ImageServices {
-        settings: live.part(|now| now.config.image.settings()),
+        settings: live.part(|now| now.config.image_settings()),
         arch: traits.attributes.get("arch").map_or("", String::as_str).into(),
         owner: (!user.is_empty() && !user.starts_with("0:")).then(|| user.clone()),
         is_shared: !config.image.is_for_local_run,

@@ -100,6 +100,7 @@ mod rebuilds;
 mod ref_histories;
 mod repo_options;
 mod request_log;
+mod rereading;
 mod restores;
 mod reviewers;
 mod rollbacks;

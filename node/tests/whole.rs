@@ -175,6 +175,7 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
         ("cluster set network.cas=/etc/ca.pem", "--file network.cas=FILE"),
         ("cluster set image.apt_mirror=mirror.example.com", "http or https URL"),
         ("cluster set actions.sources=acme=https://me:secret@example.com", "has a login"),
+        ("cluster set runner.default_image=", "name of an image"),
         ("cluster set backup.keep=0", "1 to 1000"),
         ("cluster set raft.election_ms=900", "each node's file"),
         ("cluster set mail.url=mail.example.com", "smtps://"),
@@ -234,7 +235,8 @@ async fn one_node_becomes_three_with_mail_a_bucket_and_an_address_without_an_edi
     output("cluster set http.public_url=https://ci.example.com").await;
     output("notify add all --mail ann@example.com").await;
 
-    output(&format!("notify test all --addr http://{}:7070", machines[2].ip)).await;
+    let token = output("token create third --right admin").await;
+    output(&format!("notify test all --addr http://{}:7070 --token {}", machines[2].ip, token.trim())).await;
     assert!(format!("{:?}", mail.received(1).unwrap()).contains("https://ci.example.com"));
     output("submit --require name==n2 --follow echo").await;
     let list = format!("{}/output?list-type=2&prefix=ci", bucket.options["endpoint"]);

@@ -31,7 +31,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample in `samples`.
-const COMMANDS: usize = 179;
+const COMMANDS: usize = 180;
 
 fn reply_name(reply: &Reply) -> &'static str {
     match reply {

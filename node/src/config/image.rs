@@ -184,6 +184,7 @@ impl Image {
             arguments,
             refresh_after: Duration::from_secs(self.refresh_days * 24 * 3600),
             announced: self.shared(),
+            route: String::new(),
         }
     }
 }

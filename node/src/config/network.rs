@@ -6,6 +6,9 @@ use egress::NetworkSettings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The answer to a join has at most 64 KiB.
+const MAX_PASSED_BYTES: usize = 32 * 1024;
+
 /// The proxy and the private CAs of this node's network, for the node and its jobs (docs/operations/proxy.md).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -42,7 +45,15 @@ impl Network {
     /// Returns the `cas` with which another machine trusts what this one's file names. Blocking.
     pub(super) fn cas_for_others(&self) -> String {
         let of_file = egress::read_certificates(&self.ca_file).unwrap_or_default();
-        of_file + &self.certificates()
+        let all = of_file + &self.certificates();
+        if all.len() <= MAX_PASSED_BYTES {
+            return all;
+        }
+
+        tracing::warn!(
+            "network.ca_file is too large for new nodes to get it; store only your own CAs in network.cas"
+        );
+        String::new()
     }
 
     pub(super) fn check(&self) -> Result<(), super::Error> {

@@ -116,6 +116,11 @@ impl Config {
         config
     }
 
+    pub(crate) fn image_settings(&self) -> runner_image::Settings {
+        let route = format!("{:?} {}", Vec::from_iter(self.mirrors()), self.network.cas);
+        runner_image::Settings { route, ..self.image.settings() }
+    }
+
     /// Returns the mirror of each registry that has one.
     pub(super) fn mirrors(&self) -> impl Iterator<Item = (&String, &String)> {
         let all = self.runner.registries.iter().map(|(host, registry)| (host, &registry.mirror));

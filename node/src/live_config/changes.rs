@@ -141,6 +141,16 @@ fn parse(current: &Values, name: &str, text: &str) -> Result<Value, Problem> {
         ));
     }
 
+    let names_images = ["runner.default_image", "runner.engine_image"].contains(&name)
+        || name == "runner.images" && !text.is_empty();
+    let lacks_name = |entry: &str| entry.trim().is_empty() || entry.trim().ends_with('=');
+    if names_images && text.split(',').any(lacks_name) {
+        return Err(Problem::invalid(
+            name,
+            "expected the name of an image; `troupe cluster unset` removes a value",
+        ));
+    }
+
     let why = "the cluster cannot store it; correct the name, or set it in each node's file. `troupe cluster config` lists the names";
     let known = current
         .get(name)
@@ -163,7 +173,7 @@ fn check_bucket(state: &ClusterState, before: &Effective, after: &Effective) -> 
 
     if has_moved && state.copies.iter().any(|(_, copies)| copies.places.contains(&CopyLocation::Bucket)) {
         let why = "the bucket has the only copies of some logs or artifacts; keep its name and its endpoint, or copy its \
-                   objects to the new one and add --bucket-is-copied";
+                   objects to the new one and use `troupe cluster set --bucket-is-copied`";
         return Err(Problem::invalid(domain::settings::BUCKET.name, why));
     }
     Ok(())

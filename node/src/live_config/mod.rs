@@ -3,7 +3,7 @@
 mod changes;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actors::replica::SharedReplica;
 use cluster_state::{ClusterState, Table};
@@ -106,13 +106,14 @@ fn open_stored(state: &ClusterState, vault: &Vault) -> (Overrides, Vec<&'static 
     (overrides, lost)
 }
 
-/// Reads the state and not the [`LiveConfig`], which builds clients while it is locked.
+/// Reads the state and not the [`LiveConfig`], which builds clients while it is locked. The stored CAs add to
+/// the file's, which may be those of another peer's `network.ca_file`.
 fn follow_cas(file: &Config, replica: &SharedReplica) {
     let own = file.network.certificates();
     // The process may outlive the node.
     let replica = Arc::downgrade(replica);
     let stored = move || replica.upgrade()?.state().stored_setting(&CAS);
-    egress::network().follow_cas(move || stored().unwrap_or_else(|| own.clone()));
+    egress::network().follow_cas(move || own.clone() + &stored().unwrap_or_default());
 }
 
 pub(crate) struct LiveConfig {
@@ -126,6 +127,7 @@ pub(crate) struct LiveConfig {
 struct Cache {
     stored: Table<Arc<str>, StoredValue>,
     effective: Arc<Effective>,
+    built_at: Instant,
 }
 
 impl LiveConfig {
@@ -133,7 +135,8 @@ impl LiveConfig {
         follow_cas(&file.config, &replica);
 
         let file = Arc::new(file);
-        let cache = Cache { stored: Table::default(), effective: Arc::clone(&file) };
+        let cache =
+            Cache { stored: Table::default(), effective: Arc::clone(&file), built_at: Instant::now() };
         Arc::new(Self { file, replica, vault, tasks, cache: Mutex::new(cache) })
     }
 
@@ -144,7 +147,8 @@ impl LiveConfig {
         let mut has_changed = false;
         state.stored_config.changes_since(&cache.stored, |_, _, _| has_changed = true);
 
-        if has_changed {
+        let is_retry_due = !cache.effective.failures.is_empty() && cache.built_at.elapsed() >= CHECK_INTERVAL;
+        if has_changed || is_retry_due {
             self.rebuild(&mut cache, &state);
         }
         Arc::clone(&cache.effective)
@@ -155,14 +159,10 @@ impl LiveConfig {
         Live::new(move || read(&config.current()))
     }
 
-    /// Resolves when a part differs from that of `before`. Meanwhile, tries again what has failed.
+    /// Resolves when a part differs from that of `before`.
     pub(crate) async fn until_changed<T: PartialEq>(&self, before: &Effective, read: fn(&Config) -> T) {
         while read(&self.current().config) == read(&before.config) {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let mut cache = self.cache.lock();
-            if !cache.effective.failures.is_empty() {
-                self.rebuild(&mut cache, &self.replica.state());
-            }
         }
     }
 
@@ -177,12 +177,15 @@ impl LiveConfig {
 
         cache.stored = state.stored_config.clone();
         cache.effective = Arc::new(effective);
+        cache.built_at = Instant::now();
     }
 
     fn log_ignored_values(&self, effective: &Config) {
         let defaults = Config::default().shared_values();
         let effective = effective.shared_values();
-        for (name, own) in self.file.config.shared_values() {
+        for (name, own) in
+            self.file.config.shared_values().into_iter().filter(|(name, _)| **name != *CAS.name)
+        {
             if [&defaults, &effective].iter().all(|values| values.get(&name) != Some(&own)) {
                 tracing::warn!(%name, "ignoring this setting of the node's file, because the cluster has stored it");
             }

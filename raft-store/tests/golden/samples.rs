@@ -586,6 +586,11 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         state_machine::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }
             .into(),
         state_machine::RemoveConnection { name: name.clone() }.into(),
+        state_machine::RereadRun {
+            rerun: rerun.clone().into(),
+            run: domain::NewRun::failed(RunId(1), text(), text()).into(),
+        }
+        .into(),
         state_machine::StoreConfig {
             changes: vec![(
                 name.clone(),

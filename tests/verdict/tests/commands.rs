@@ -63,6 +63,7 @@ pub const NOT_PLAYED: &[(&str, &str)] = &[
     ("SetPublic", "changes only who may read"),
     ("ChooseMail", "stores a person's address and choice of mail"),
     ("RemoveRule", "drops a notification rule and its unsent messages"),
+    ("RereadRun", "is StartRerun of all jobs, with the jobs of a new expansion"),
     ("StoreConfig", "stores settings of the nodes"),
     ("RecordAddresses", "stores where a forge sends webhooks and people"),
     ("ReportConnection", "stores the result of a connection's check"),

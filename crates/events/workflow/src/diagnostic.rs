@@ -19,6 +19,8 @@ pub enum Kind {
     Invalid,
     /// Valid for GitHub, but Troupe does not support it, or it exceeds a limit.
     Unsupported,
+    /// Like `Unsupported`, but the file's other jobs run, and so does the file if this job is skipped.
+    FailsJob,
     /// The file runs, but probably not as intended.
     Warning,
 }

@@ -29,6 +29,10 @@ impl Diagnostics {
         self.add(at.unsupported(message));
     }
 
+    pub(crate) fn fails_job(&mut self, at: Position, message: impl Into<String>) {
+        self.add(at.diagnostic(Kind::FailsJob, message));
+    }
+
     /// Adds the "not enough info" error of a map whose keys fit several definitions.
     pub(crate) fn ambiguous_map(&mut self, at: Position, message: String) {
         if self.errors.len() < MAX_DIAGNOSTICS {

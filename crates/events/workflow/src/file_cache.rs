@@ -150,7 +150,7 @@ impl<'a> FileCache<'a> {
         let Some(remote) = Remote::parse(name) else { return self.cached(name, || self.files.file(name)) };
         match self.pin(&remote) {
             PinResult::At(source) => self.repository_file(Some(&source), &remote.path).1,
-            PinResult::Unknown | PinResult::Refused(_) => Err(LoadError::NotFound),
+            PinResult::Unknown | PinResult::Refused(_) | PinResult::Missing(_) => Err(LoadError::NotFound),
         }
     }
 
@@ -250,11 +250,13 @@ pub(crate) struct FileTracker<'a> {
     cache: &'a FileCache<'a>,
     names: RefCell<BTreeSet<String>>,
     pins: RefCell<BTreeMap<String, ActionSource>>,
+    /// Why each ref is missing, by [`missing_key`].
+    missing: RefCell<BTreeMap<String, String>>,
 }
 
 impl<'a> FileTracker<'a> {
     pub(crate) fn new(cache: &'a FileCache<'a>) -> Self {
-        Self { cache, names: RefCell::default(), pins: RefCell::default() }
+        Self { cache, names: RefCell::default(), pins: RefCell::default(), missing: RefCell::default() }
     }
 
     /// Returns an empty tracker that shares this tracker's cache.
@@ -295,7 +297,7 @@ impl<'a> FileTracker<'a> {
                 self.full_ref(&source);
                 Some(source)
             }
-            PinResult::Unknown | PinResult::Refused(_) => None,
+            PinResult::Unknown | PinResult::Refused(_) | PinResult::Missing(_) => None,
         }
     }
 
@@ -326,6 +328,8 @@ impl<'a> FileTracker<'a> {
         let found = self.cache.pin(at);
         if let PinResult::At(source) = &found {
             self.pins.borrow_mut().insert(at.repository_at_ref(), source.clone());
+        } else if let PinResult::Missing(why) = &found {
+            self.missing.borrow_mut().insert(missing_key(at), why.clone());
         }
         found
     }
@@ -414,8 +418,22 @@ impl<'a> FileTracker<'a> {
             let bytes = known.unwrap_or_else(|| self.cache.file(name).ok())?;
             Some((name.clone(), String::from_utf8_lossy(&bytes).into_owned()))
         };
-        pins.chain(self.names.borrow().iter().filter_map(text)).collect()
+        pins.chain(self.names.borrow().iter().filter_map(text)).chain(self.missing.borrow().clone()).collect()
     }
+}
+
+/// No path and no ref has a control character.
+const MISSING_PREFIX: &str = "missing\t";
+
+/// Names the entry of [`FileTracker::stored_entries`] that says why a ref is missing.
+pub(crate) fn missing_key(at: &Remote) -> String {
+    format!("{MISSING_PREFIX}{}", at.repository_at_ref())
+}
+
+/// Returns whether an action of a deferred job was missing when its run was created.
+#[must_use]
+pub fn lacks_action(spec: &domain::UndecidedSpec) -> bool {
+    spec.files.iter().any(|(name, _)| name.starts_with(MISSING_PREFIX))
 }
 
 /// Parses the clone URL and commit from an entry that [`FileTracker::stored_entries`] wrote.

@@ -67,6 +67,7 @@ pub use expand::{
     evaluate_output, evaluate_secret, expand, expand_with_hooks, fill_dispatch_inputs, find_workflow,
     matches_workflow_path, skip_reason, triggers, why_run_is_too_large,
 };
+pub use file_cache::lacks_action;
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;
 pub use lock::PATH as LOCK_PATH;

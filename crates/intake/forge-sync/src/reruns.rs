@@ -7,7 +7,7 @@ use cluster_state::{ClusterState, RerunScope};
 use common::text::is_commit_id;
 use domain::{JobId, RepoId, RerunOptions, RunId};
 use forge_api::github::{RerunRequest, RerunTarget};
-use state_machine::{Command, StartRerun};
+use state_machine::StartRerun;
 
 #[derive(Debug, thiserror::Error)]
 pub enum NoRerun {
@@ -23,12 +23,12 @@ pub fn rerun_commands(
     repo: RepoId,
     request: RerunRequest,
     key: &str,
-) -> Result<Vec<Command>, NoRerun> {
+) -> Result<Vec<StartRerun>, NoRerun> {
     let RerunRequest { target, sender } = request;
     let command = |of, key, scope| {
         let id = RunId::from_parts(now(), rand::random());
         let options = RerunOptions::default();
-        StartRerun { id, of, scope, options, sender: sender.clone(), is_from_forge: true, key }.into()
+        StartRerun { id, of, scope, options, sender: sender.clone(), is_from_forge: true, key }
     };
     let repeat_all = |runs: Vec<RunId>| {
         let key_for = |run| if key.is_empty() { String::new() } else { format!("{key} {run}") };

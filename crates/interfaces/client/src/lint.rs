@@ -225,14 +225,11 @@ fn check_container(container: &Container, is_service: bool) -> Vec<Diagnostic> {
     let mut ports = Vec::from_iter(container.ports.iter().filter_map(literal));
     let mut volumes = Vec::from_iter(container.volumes.iter().filter_map(literal));
     if let Some((at, text)) = container.options.as_ref().and_then(literal) {
-        match container_options::options::parse(&text) {
-            Ok(options) => {
-                found.extend(options.warnings.into_iter().map(|why| finding(at, Kind::Warning, why)));
-                ports.extend(options.ports.into_iter().map(|port| (at, port)));
-                volumes.extend(options.volumes.into_iter().map(|volume| (at, volume)));
-            }
-            Err(error) => found.push(finding(at, Kind::Unsupported, error.to_string())),
-        }
+        let (options, refusals) = container_options::options::parse_all(&text);
+        found.extend(refusals.iter().map(|error| finding(at, Kind::FailsJob, error.to_string())));
+        found.extend(options.warnings.into_iter().map(|why| finding(at, Kind::Warning, why)));
+        ports.extend(options.ports.into_iter().map(|port| (at, port)));
+        volumes.extend(options.volumes.into_iter().map(|volume| (at, volume)));
     }
     volumes.retain(|(_, volume)| is_service || volume != workflow::DOCKER_SOCKET_VOLUME);
     let of_ports = ports.iter().filter_map(|(at, port)| Some((*at, port.parse::<ServicePort>().err()?)));
@@ -266,7 +263,7 @@ fn format_line((file, one): &(String, Diagnostic)) -> String {
 fn kind_name(one: &Diagnostic) -> &'static str {
     match one.kind {
         Kind::Invalid => "invalid",
-        Kind::Unsupported => "unsupported",
+        Kind::Unsupported | Kind::FailsJob => "unsupported",
         Kind::Warning => "warning",
     }
 }

@@ -67,7 +67,8 @@ pub(super) fn prioritize_button(queries: &RunQueries, id: RunId) -> Markup {
 /// Renders the buttons in the heading of a run's page.
 pub(super) fn run_buttons(visit: &Visit, queries: &RunQueries, id: RunId, run: &Run) -> Markup {
     let button = |verb: &str, label| button(queries, id, &format!("/runs/{id}/{verb}"), label);
-    let can_rerun = run.outcome.is_some() && run.jobs > 0 && !queries.is_side_run(id);
+    let can_rerun =
+        run.outcome.is_some() && (run.jobs > 0 || queries.can_be_reread(id)) && !queries.is_side_run(id);
     let failed_jobs = if can_rerun { queries.jobs_to_rerun(id, RerunScope::Failed).ok() } else { None };
     let rare = html! {
         @if failed_jobs.is_some() { (button("rerun", "Rerun all jobs")) }
@@ -257,7 +258,8 @@ fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Resul
                 queries.jobs_of(id).map(|(id, _)| id).filter(|id| queries.is_deploying_job(*id)),
             );
             let body = html! {
-                @if deploying.is_empty() { p { "A new attempt repeats all jobs." } }
+                @if run.jobs == 0 { p { "The workflow is read again at the same commit. Its jobs may replace newer code." } }
+                @else if deploying.is_empty() { p { "A new attempt repeats all jobs." } }
                 @else { p { "A new attempt repeats all jobs. These may replace newer code:" } (job_list(queries, &deploying)) }
             };
             (format!("Rerun {label}?"), body, "Rerun all jobs")

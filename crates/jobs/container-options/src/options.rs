@@ -25,7 +25,29 @@ const MAX_BYTES: usize = 16 * 1024;
 /// # Errors
 /// Returns [`NotAllowed`] if an option is unknown or invalid, or would weaken the isolation of jobs.
 pub fn parse(text: &str) -> Result<ContainerOptions, NotAllowed> {
+    let (options, refusals) = parse_all(text);
+    let all = Vec::from_iter(refusals.into_iter().map(|one| one.why));
+    if all.is_empty() { Ok(options) } else { Err(refused(all.join("; "))) }
+}
+
+/// Returns the options that are allowed, and why each of the others is not.
+#[must_use]
+pub fn parse_all(text: &str) -> (ContainerOptions, Vec<NotAllowed>) {
     let mut options = ContainerOptions::default();
+    let mut refusals = Vec::new();
+    let unreadable = read_options(text, |name, treatment, value| {
+        refusals.extend(apply(&mut options, name, treatment, value).err());
+    });
+
+    refusals.extend(unreadable.err());
+    (options, refusals)
+}
+
+/// Stops at an unknown option, because the next word may be its value.
+fn read_options(
+    text: &str,
+    mut found: impl FnMut(&str, catalog::Treatment, String),
+) -> Result<(), NotAllowed> {
     let mut words = split(text)?.into_iter();
     while let Some(word) = words.next() {
         for (name, attached) in long_options(&word)? {
@@ -35,10 +57,10 @@ pub fn parse(text: &str) -> Result<ContainerOptions, NotAllowed> {
                 None if catalog::is_flag(name) => "true".to_owned(),
                 None => words.next().ok_or_else(|| refused(format!("{name} has no value")))?,
             };
-            apply(&mut options, name, treatment, value)?;
+            found(name, treatment, value);
         }
     }
-    Ok(options)
+    Ok(())
 }
 
 /// Adds the volumes and ports that a container's options name to its lists, so that one check covers both

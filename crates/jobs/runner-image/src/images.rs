@@ -73,7 +73,10 @@ impl RunnerImages {
         let mut current = self.current.lock();
         let settings = self.services.settings.get();
         if *current.settings != settings {
-            *current = Keepers::new(&self.services, settings);
+            let old = std::mem::replace(&mut *current, Keepers::new(&self.services, settings));
+            for (name, keeper) in &current.by_name {
+                old.by_name.get(name).inspect(|old| keeper.take_over_demand(old));
+            }
         }
         Arc::clone(&current)
     }

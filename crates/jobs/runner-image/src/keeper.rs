@@ -77,6 +77,12 @@ impl Keeper {
         }
     }
 
+    /// An image that jobs have asked for lately is built without waiting for the next one.
+    pub(crate) fn take_over_demand(&self, old: &Self) {
+        let asked_at = old.status.borrow().asked_at;
+        self.status.send_modify(|status| status.asked_at = asked_at);
+    }
+
     fn builder(&self) -> Result<&dyn ImageBuilder, Error> {
         let plain = || Error::Build("this node runs jobs as plain processes, so it has no images".to_owned());
         self.services.executor.image_builder().ok_or_else(plain)

@@ -33,6 +33,8 @@ pub struct Settings {
     pub refresh_after: Duration,
     /// The values under which the node announces these settings.
     pub announced: Values,
+    /// Describes the mirrors and CAs through which a build downloads. A change begins the build again.
+    pub route: String,
 }
 
 /// What sets one image apart from the others.

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use domain::{
-    Capability, Job, JobForm, JobId, Outcome, Refusal, Run, RunId, RunPurpose, not_found, wrong_state,
+    ALL_WORKFLOWS, Capability, Job, JobForm, JobId, Outcome, Refusal, RepoId, Run, RunId, RunPurpose,
+    not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::ClusterState;
+
+const CONFLICT: &str = "without jobs (resolve the pull request's conflicts, and push again)";
 
 /// Selects the jobs to rerun. Jobs that depend on them are rerun too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,15 +140,31 @@ impl ClusterState {
     /// repository.
     pub fn check_rerunnable(&self, id: RunId) -> Result<&Run, Refusal> {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
-        if run.outcome.is_none() || run.jobs == 0 {
-            let state = if run.jobs == 0 && run.event.has_conflict() {
-                "without jobs (resolve the pull request's conflicts, and push again)"
-            } else if run.jobs == 0 {
-                "without jobs (correct its workflow, and push again)"
-            } else {
-                "not finished"
-            };
+        if run.jobs == 0 {
+            let state =
+                if run.event.has_conflict() { CONFLICT } else { "without jobs (rerun the whole run)" };
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
+        }
+        self.check_repeatable(id, run)
+    }
+
+    /// Like [`Self::check_rerunnable`], for a rerun that reads the workflow again, and so needs no jobs.
+    pub fn check_rereadable(&self, id: RunId) -> Result<(RepoId, &Run), Refusal> {
+        let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
+        let refuse = |state| wrong_state(format!("run {id}"), state, "running it again");
+        if run.event.has_conflict() {
+            return Err(refuse(CONFLICT));
+        }
+
+        let was_read = run.event.verified.as_ref().is_some_and(|facts| !facts.workflow_commit.is_empty());
+        let repo = run.repo.filter(|_| was_read && *run.path != *ALL_WORKFLOWS);
+        let repo = repo.ok_or_else(|| refuse("without jobs, and its commit was never read (push again)"))?;
+        Ok((repo, self.check_repeatable(id, run)?))
+    }
+
+    fn check_repeatable<'a>(&self, id: RunId, run: &'a Run) -> Result<&'a Run, Refusal> {
+        if run.outcome.is_none() {
+            return Err(wrong_state(format!("run {id}"), "not finished", "running it again"));
         }
         let side_run = match self.purpose(id) {
             RunPurpose::Snapshot(_) => Some("the build of a snapshot (rerun its job with --fresh)"),

@@ -40,7 +40,9 @@ pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditD
         _ => None,
     };
     let subject = match (command, command.authority()) {
-        (Command::StartRerun(rerun), _) => Subject::Run(rerun.of),
+        (Command::StartRerun(rerun) | Command::RereadRun(crate::RereadRun { rerun, .. }), _) => {
+            Subject::Run(rerun.of)
+        }
         (Command::RemoveRepo(remove), _) => Subject::Repo(remove.id),
         (Command::UpdateLinkedRepo(update), _) => Subject::Repo(update.repo),
         (Command::CopyEnvironments(copy), _) => Subject::Repo(copy.repo),
@@ -130,7 +132,11 @@ fn other_actor(state: &ClusterState, command: &Command) -> Option<Actor> {
         Command::RecordRefusedSignIn(record) => {
             Some(Actor { name: shorten(&record.name), address: record.address, ..Actor::default() })
         }
-        Command::StartRerun(rerun) if rerun.is_from_forge => named(rerun.sender.clone()),
+        Command::StartRerun(rerun) | Command::RereadRun(crate::RereadRun { rerun, .. })
+            if rerun.is_from_forge =>
+        {
+            named(rerun.sender.clone())
+        }
         Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
         Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
             named(format!("connection:{}", state.repo_status(update.repo).link?.connection))
@@ -184,8 +190,10 @@ fn describe<'a>(
         C::StartRollback(rollback) => ("job.rollback", rollback.to.to_string()),
         C::ReleaseJob(release) => ("job.release", release.job.to_string()),
         C::EnterJob(enter) => ("job.shell", format!("{} {}", enter.attempt, enter.program.command.join(" "))),
-        C::StartRerun(rerun) if rerun.options.debug_seconds.is_some() => ("run.debug", rerun.of.to_string()),
-        C::StartRerun(rerun) => ("run.rerun", rerun.of.to_string()),
+        C::StartRerun(rerun) | C::RereadRun(crate::RereadRun { rerun, .. }) => (
+            if rerun.options.debug_seconds.is_some() { "run.debug" } else { "run.rerun" },
+            rerun.of.to_string(),
+        ),
         C::ReviewJob(review) => {
             (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string())
         }

@@ -29,8 +29,8 @@ use crate::{
     RemovePerson, RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule,
     RemoveSecret, RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials,
     ReplaceSegments, ReportBackups, ReportConnection, ReportContact, ReportImage, ReportNotification,
-    ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared,
-    Reserve, RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
+    ReportPool, ReportStatus, RereadRun, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal,
+    ResealShared, Reserve, RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
     RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic,
     SetRepoOptions, SetShadow, SetTime, SignIn, StartRerun, StartRollback, StatementsErased, StoreConfig,
     StoreSecret, StoreVariable, SubmitRun, SwitchPreset, SwitchRepo, SwitchWorkflow, Tick, TickJobSchedule,
@@ -218,6 +218,7 @@ commands! {
             CopyEnvironments,
             RecordAddresses,
             StoreConfig,
+            RereadRun,
         }
     }
 }

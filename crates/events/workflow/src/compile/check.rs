@@ -100,7 +100,9 @@ fn why_call_is_unavailable(
     }
     match Remote::parse(uses).map(|remote| files.pin(&remote)) {
         Some(PinResult::Unknown) => return None,
-        Some(PinResult::Refused(why)) => return Some(format!("cannot call the workflow {name:?}: {why}")),
+        Some(PinResult::Refused(why) | PinResult::Missing(why)) => {
+            return Some(format!("cannot call the workflow {name:?}: {why}"));
+        }
         Some(PinResult::At(_)) | None => {}
     }
     files.workflow(uses).is_none().then(|| format!("there is no workflow {name:?} at this commit"))

@@ -19,7 +19,7 @@ pub(crate) fn compile_container(
             && !(key_path == "container" && text == DOCKER_SOCKET_VOLUME)
         {
             let shown = crate::diagnostic::excerpt(text);
-            diags.unsupported(
+            diags.fails_job(
                 volume.at,
                 format!("volumes are by name, as name:/path; {shown:?} is a folder of the machine"),
             );

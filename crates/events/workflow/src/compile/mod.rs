@@ -30,7 +30,7 @@ pub(crate) use text::{escape, source_text, variables};
 pub(crate) use uses::ActionInliner;
 pub use uses::NoFiles;
 
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, Kind};
 use crate::diagnostic_list::Diagnostics;
 use crate::dialect::Dialect;
 use crate::file_cache::{FileCache, FileTracker, Origin};
@@ -67,16 +67,17 @@ impl Dialect {
     fn check(self, bytes: &[u8], files: &dyn Files) -> (Result<Workflow, Vec<Diagnostic>>, Vec<Diagnostic>) {
         let (read, complaints) = crate::read::read_all(bytes, self);
         let cache = FileCache::new(files);
-        lint_parsed(
-            read.map(|(workflow, _)| workflow),
-            complaints,
-            Origin::default(),
-            &FileTracker::new(&cache),
-        )
+        let read = read.map(|(workflow, _)| workflow);
+        let (linted, mut warnings) =
+            lint_parsed(read, complaints, Origin::default(), &FileTracker::new(&cache));
+
+        let of_jobs = Vec::from_iter(warnings.extract_if(.., |one| one.kind == Kind::FailsJob));
+        (linted.and_then(|workflow| if of_jobs.is_empty() { Ok(workflow) } else { Err(of_jobs) }), warnings)
     }
 }
 
-/// Works like [`lint`], but also returns the warnings and records the used files in `files`.
+/// Works like [`lint`], but also returns the warnings and records the used files in `files`. If only single jobs
+/// have errors, these count as warnings.
 pub(crate) fn lint_with_warnings(
     bytes: &[u8],
     origin: Origin<'_>,
@@ -100,9 +101,10 @@ pub(crate) fn lint_parsed(
     }
     complaints.remove_follow_ons();
     let (found, warnings) = complaints.into_errors_and_warnings();
-    let read = match read {
-        Some(workflow) if found.is_empty() => Ok(workflow),
-        _ => Err(found),
-    };
-    (read, warnings)
+    match read {
+        Some(workflow) if found.iter().all(|one| one.kind == Kind::FailsJob) => {
+            (Ok(workflow), [found, warnings].concat())
+        }
+        _ => (Err(found), warnings),
+    }
 }

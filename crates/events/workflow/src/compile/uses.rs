@@ -11,7 +11,7 @@ use domain::{
 use super::step::{Defaults, compile_steps, inputs};
 use crate::budget::Budget;
 use crate::built_in;
-use crate::diagnostic::{Position, closest_match, excerpt};
+use crate::diagnostic::{Kind, Position, closest_match, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::file_cache::{ActionLocation, FileTracker, LoadError, LockError, Origin, TooManyFiles};
 use crate::lock;
@@ -213,14 +213,18 @@ pub(super) fn compile_published_action(
     }
     let written = remote.git_ref.clone();
     let remote = inliner.lock(remote).map_err(|why| refuse(action, &why, diags)).ok()?;
+    let hint = if remote.git_ref == written { "" } else { " (the commit is from actions.lock)" };
     match inliner.files.pin(&remote) {
         PinResult::At(source) => {
             let location = ActionLocation { source: Some(source), path: remote.path };
             inline_action(location, action, with, inliner, diags)
         }
         PinResult::Refused(why) => {
-            let hint = if remote.git_ref == written { "" } else { " (the commit is from actions.lock)" };
             refuse(action, &(why + hint), diags);
+            None
+        }
+        PinResult::Missing(why) => {
+            diags.fails_job(action.at, refusal(action, &(why + hint)));
             None
         }
         // The other repository cannot be queried, as when linting. Return a placeholder that never runs.
@@ -248,7 +252,11 @@ fn unread_action(remote: Remote, inputs: Variables) -> Action {
 }
 
 fn refuse(action: &Located<String>, why: &impl std::fmt::Display, diags: &mut Diagnostics) {
-    diags.unsupported(action.at, format!("cannot use the action {:?}: {why}", excerpt(&action.value)));
+    diags.unsupported(action.at, refusal(action, why));
+}
+
+fn refusal(action: &Located<String>, why: &impl std::fmt::Display) -> String {
+    format!("cannot use the action {:?}: {why}", excerpt(&action.value))
 }
 
 /// Returns an action's default inputs followed by the provided inputs, which override the defaults. Names are
@@ -327,8 +335,13 @@ pub(super) fn inline_action(
     inliner.stack.push(location.clone());
     let steps = compile_steps(read, &Defaults::default(), inliner, &mut errors);
     inliner.stack.pop();
-    if let Some(first) = errors.into_errors().first() {
-        diags.add(action.at.diagnostic(first.kind, format!("in {file}:{first}")));
+    if errors.has_errors() {
+        // Whoever mirrors actions needs all missing ones at once.
+        let (of_job, others): (Vec<_>, Vec<_>) =
+            errors.into_errors().into_iter().partition(|one| one.kind == Kind::FailsJob);
+        for error in others.iter().take(1).chain(&of_job) {
+            diags.add(action.at.diagnostic(error.kind, format!("in {file}:{error}")));
+        }
         return None;
     }
     let ActionLocation { source, path } = location;

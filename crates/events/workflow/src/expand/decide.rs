@@ -8,7 +8,7 @@ use super::jobs::{BuiltJobs, RunBuilder, WorkflowScope, condition_holds, false_c
 use crate::contexts::{self, RunFacts};
 use crate::dialect::Dialect;
 use crate::expression::{Object, Value};
-use crate::file_cache::{FileCache, FileTracker, full_ref_key, read_pin, remote_key};
+use crate::file_cache::{FileCache, FileTracker, full_ref_key, missing_key, read_pin, remote_key};
 use crate::graph::{Outcome, UpstreamJobs};
 use crate::model::{Condition, Files, PinResult};
 use crate::remote::Remote;
@@ -42,6 +42,10 @@ impl Files for StoredFiles<'_> {
     }
 
     fn pin(&self, at: &Remote) -> PinResult {
+        if let Some(why) = self.text(&missing_key(at)) {
+            return PinResult::Missing(why.clone());
+        }
+
         let found = self.text(&at.repository_at_ref()).and_then(|text| read_pin(at, text));
         found.map_or_else(|| PinResult::Refused("it was not stored with the job".to_owned()), PinResult::At)
     }
@@ -67,7 +71,15 @@ impl Files for StoredFiles<'_> {
 /// Decides a deferred job. An error becomes a `Fail` decision, so that it is shown with the run.
 #[must_use]
 pub fn decide(input: &DecisionInput<'_>, factory: &dyn RunIdsAndEncoding) -> JobDecision {
-    try_decide(input, factory).unwrap_or_else(|error| JobDecision::Fail { reason: error.to_string() })
+    try_decide(input, factory).unwrap_or_else(|error| {
+        let remedy = match error {
+            ExpandError::InSteps { .. } if crate::lacks_action(input.undecided) => {
+                "\nonce the actions are there, rerun all jobs"
+            }
+            _ => "",
+        };
+        JobDecision::Fail { reason: format!("{error}{remedy}") }
+    })
 }
 
 fn try_decide(

@@ -13,6 +13,8 @@ pub(super) const MAX_CONTEXTS_BYTES: usize = 64 * 1024;
 pub(super) enum ExpandError {
     #[error("{path}:{diagnostic}")]
     InFile { path: String, diagnostic: Diagnostic },
+    #[error("{}", super::file::list_errors(path, errors))]
+    InSteps { path: String, errors: Vec<Diagnostic> },
     #[error("{path}: {error}")]
     Inputs { path: String, error: InputError },
     #[error("{path}: {excess}")]

@@ -194,7 +194,7 @@ fn reports_all_errors(kind: EventKind) -> bool {
     matches!(kind, Push | PullRequest | WorkflowDispatch | RepositoryDispatch | Schedule)
 }
 
-fn list_errors(path: &str, errors: &[Diagnostic]) -> String {
+pub(super) fn list_errors(path: &str, errors: &[Diagnostic]) -> String {
     let mut lines = Vec::from_iter(errors.iter().take(MAX_ERROR_LINES).map(|one| format!("{path}:{one}")));
     if errors.len() > MAX_ERROR_LINES {
         lines.push(format!("{path}: more errors are not shown; run troupe workflow lint to see them"));

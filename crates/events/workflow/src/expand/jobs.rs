@@ -237,6 +237,14 @@ impl<'a> RunBuilder<'a> {
             return self.skip_job(index, job);
         }
 
+        // A decision that meets an error fails only its own job.
+        if let Work::Steps(work) = &job.work
+            && self.convert_cached(job, work, scope).is_err()
+        {
+            self.jobs[index].condition = Condition::default();
+            return self.defer_job(index, job, scope);
+        }
+
         self.expand_matrix(index, job, scope)
     }
 

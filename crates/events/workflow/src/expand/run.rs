@@ -36,7 +36,12 @@ pub(super) fn new_run(
     let name = workflow_name(workflow, path);
     let facts = RunFacts {
         workflow: name.clone(),
-        run_id: factory.github_run_id(id),
+        // A rerun has the id of its first run.
+        run_id: if input.facts.run_id.is_empty() {
+            factory.github_run_id(id)
+        } else {
+            input.facts.run_id.clone()
+        },
         run_number,
         path: path.to_owned(),
         ..input.facts.clone()

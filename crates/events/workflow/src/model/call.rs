@@ -47,6 +47,8 @@ pub enum PinResult {
     Unknown,
     /// The repository or ref cannot be used. Holds the reason.
     Refused(String),
+    /// The server lacks the repository or ref, or does not share it. That can change without a new commit.
+    Missing(String),
     At(ActionSource),
 }
 

@@ -70,6 +70,11 @@ impl CommitFiles {
         Self { ranges, ..self }
     }
 
+    /// Lets every path filter match.
+    pub(super) fn without_changed_paths(self) -> Self {
+        Self { changed: OnceLock::from(None), ..self }
+    }
+
     pub(super) fn commit(&self) -> &str {
         &self.commit
     }

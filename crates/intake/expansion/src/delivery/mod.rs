@@ -35,6 +35,7 @@ mod workflow_run;
 
 pub use expand::expand;
 pub use pins::ActionPins;
+pub use reader::{RereadError, needs_rereading};
 pub use retry::retry_delay;
 pub use sources::WorkflowSources;
 pub use survey::SurveyError;

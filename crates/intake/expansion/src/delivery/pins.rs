@@ -139,7 +139,7 @@ impl ActionPins {
                 })
             }
             Ok(None) => PinResult::Unknown,
-            Err(error) => PinResult::Refused(self.record_error(error)),
+            Err(error) => PinResult::Missing(self.record_error(error)),
         }
     }
 

@@ -9,6 +9,8 @@
 //! - A *trial* is a run of somebody's local changes. Its commit comes with the delivery, not from the forge.
 //! - A *move* is the change of a ref to another commit. A ref's *history* lists its moves, which it calls steps.
 
+mod again;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -38,6 +40,8 @@ use super::{dropped, holds, merging, out_of_order, payloads, skip, trust, unstar
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
 
+pub use again::{RereadError, needs_rereading};
+
 const MAX_MESSAGE_CHARS: usize = 4096;
 const MAX_TITLE_CHARS: usize = 200;
 
@@ -46,14 +50,7 @@ pub(super) async fn read(
     sources: &WorkflowSources,
     delivery: &Delivery,
 ) -> Result<ExpansionInputs, ExpansionError> {
-    // Removing a repository also removes its deliveries, so treat a missing repository as temporary.
-    let gone = || ExpansionError::Unavailable("its repository was removed".into());
-    let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
-
-    let mirrors = &sources.mirrors;
-    let url = mirrors.clone_url(repo)?;
-    let reader = DeliveryReader { state, sources, mirrors, delivery, repo, url, started_at: Instant::now() };
-
+    let reader = DeliveryReader::new(state, sources, delivery)?;
     if delivery.event.warm_up.is_some() { Box::pin(reader.read_warm_up()).await } else { reader.read().await }
 }
 
@@ -89,7 +86,21 @@ impl Ancestry for DeliveryReader<'_> {
     }
 }
 
-impl DeliveryReader<'_> {
+impl<'a> DeliveryReader<'a> {
+    fn new(
+        state: &'a ClusterState,
+        sources: &'a WorkflowSources,
+        delivery: &'a Delivery,
+    ) -> Result<Self, ExpansionError> {
+        // Removing a repository also removes its deliveries, so treat a missing repository as temporary.
+        let gone = || ExpansionError::Unavailable("its repository was removed".into());
+        let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
+
+        let mirrors = &sources.mirrors;
+        let url = mirrors.clone_url(repo)?;
+        Ok(Self { state, sources, mirrors, delivery, repo, url, started_at: Instant::now() })
+    }
+
     async fn read(&self) -> Result<ExpansionInputs, ExpansionError> {
         // Find the commit, and drop the event if a newer one has overtaken it.
         let mut event = (*self.delivery.event).clone();

@@ -226,6 +226,11 @@ impl WorkflowSet {
     /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
         let mut task = self.task.clone();
+        // A rerun has the numbers of its first run.
+        if !task.facts.run_id.is_empty() {
+            return task;
+        }
+
         task.facts.run_numbers = self
             .task
             .files

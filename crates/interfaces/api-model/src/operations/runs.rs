@@ -116,6 +116,9 @@ operation! {
     /// With `jobs=failed` or `job`, only the chosen jobs and the jobs that depend on them run again. The new
     /// run reuses the outcomes, outputs and artifacts of the other jobs. If the run was run again before, those
     /// come from its newest rerun, which must have finished.
+    ///
+    /// If the run has no jobs, or a job lacked an action, a rerun that reuses no job reads the workflow of the same
+    /// commit again.
     RerunRun: POST "/v1/runs/{run}/rerun" { run: String },
     access: Submit,
     limited_tokens: true,

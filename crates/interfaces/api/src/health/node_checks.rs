@@ -250,7 +250,10 @@ pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
                 format!("the cluster keeps {agreed}, but deletes or demotes nothing because of it")
             }
             Some(agreed) => format!("the cluster keeps {agreed}"),
-            None => "the voters have never agreed, so nothing is deleted or demoted because of it".to_owned(),
+            None if domain::settings::FOR_DELETION.contains(&name) => {
+                "the voters have never agreed, so nothing is deleted or demoted because of it".to_owned()
+            }
+            None => "the voters have never agreed, so each node uses its own".to_owned(),
         };
         let problem = format!("{name} differs: {}; {effect}", each.collect::<Vec<_>>().join(", "));
         let deviating = values.iter().filter(|(value, _)| Some(**value) != agreed);

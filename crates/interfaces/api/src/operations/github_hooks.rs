@@ -3,7 +3,7 @@
 use domain::{ConnectionKind, Reply, RepoId, RunId};
 use forge::{Forge, Webhook};
 use forge_api::github::{self, RerunRequest};
-use state_machine::Command;
+use state_machine::StartRerun;
 
 use super::hooks::{self, VerifiedWebhook};
 use crate::dto::DeliveryReceipt;
@@ -72,12 +72,12 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
     first_problem.map_or_else(|| Ok(format!("it started the {noun} {}", started.join(", "))), Err)
 }
 
-async fn start_rerun(api: &Api, command: Command) -> Result<RunId, Problem> {
+async fn start_rerun(api: &Api, rerun: StartRerun) -> Result<RunId, Problem> {
+    let of = rerun.of;
+    let command = api.queries(None).runs(api).find(of.into()).await?.rerun_command(api, rerun).await?;
+
     let propose = || async { Ok(api.store.propose(command.clone()).await.or_problem()?.reply) };
-    let reply = match &command {
-        Command::StartRerun(rerun) => Box::pin(api.with_run_in_state(rerun.of, propose)).await?,
-        _ => propose().await?,
-    };
+    let reply = Box::pin(api.with_run_in_state(of, propose)).await?;
     match reply {
         Reply::Run { id, .. } => Ok(id),
         other => Err(Problem::unexpected_reply(other)),

@@ -234,7 +234,7 @@ async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Proble
 endpoint!(RerunRun => rerun_run);
 
 async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
-    let (of, _) = call.path_run().await?;
+    let (of, queries) = call.path_run().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
     let scope = rerun_scope(call, of).await?;
     let sender = call.caller.sender();
@@ -250,7 +250,10 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     };
     let options = RerunOptions { is_fresh, debug_seconds };
     let rerun = StartRerun { id, of, scope, options, sender, is_from_forge: false, key };
-    created_run(call.propose_and_apply(rerun.into()).await?)
+
+    let may_rerun = queries.has_right_for_run(domain::Right::Submit, of);
+    let command = if may_rerun { queries.rerun_command(call.api, rerun).await? } else { rerun.into() };
+    created_run(call.propose_and_apply(command).await?)
 }
 
 /// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.

@@ -62,17 +62,38 @@ const OPTIONS: &[(Treatment, &str)] = &[
         Treatment::Ignored("containers have their node's architecture; choose one with x-troupe.require"),
         "--platform",
     ),
-    (Treatment::Refused("it gives root on the node"), "--privileged --use-api-socket"),
     (
-        Treatment::Refused("a job shares nothing with the node or with other jobs"),
-        "--network --net --pid --ipc --uts --cgroupns --cgroup-parent --volumes-from",
+        Treatment::Refused(
+            "it gives root on the node; use a node with a driver for virtual machines, or `troupe repo edit --docker true`",
+        ),
+        "--privileged --use-api-socket",
+    ),
+    (
+        Treatment::Refused(
+            "a job shares nothing with the node or with other jobs; reach services by their names, and share named volumes",
+        ),
+        "--network --net --pid --uts --cgroupns --cgroup-parent --volumes-from",
+    ),
+    (
+        Treatment::Refused(
+            "a job shares nothing with the node or with other jobs; for more shared memory, use --shm-size",
+        ),
+        "--ipc",
     ),
     (
         Treatment::Refused("ask for devices with x-troupe.resources.devices"),
         "--device --device-cgroup-rule --gpus",
     ),
-    (Treatment::Refused("it names a file of the node"), "--env-file --label-file --cidfile"),
-    (Treatment::Refused("the node chooses its runtime and drivers"), "--runtime --volume-driver"),
+    (
+        Treatment::Refused("it names a file of the node; write the values into the workflow"),
+        "--env-file --label-file --cidfile",
+    ),
+    (
+        Treatment::Refused(
+            "the node chooses its runtime and drivers; make it the default of that node's Docker engine",
+        ),
+        "--runtime --volume-driver",
+    ),
 ];
 
 /// The options that take no value, unless `=true` or `=false` is attached.

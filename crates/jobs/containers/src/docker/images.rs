@@ -330,7 +330,7 @@ impl Images {
         };
         let pulled = match has_copy {
             true => self.outages.take_turn(image, true, self.pull_once(image, credentials, stall)).await,
-            false => self.outages.take_turn(image, false, self.pull_with_retries(image, credentials)).await,
+            false => self.pull_with_retries(image, credentials).await,
         };
         let mut pulled = pulled.map_err(PullError::from);
         if let (Err(PullError::Registry(failure)), Some(mirror_error)) = (&mut pulled, mirror_error) {
@@ -357,8 +357,10 @@ impl Images {
         image: &str,
         credentials: Option<DockerCredentials>,
     ) -> Result<(), Error> {
+        let pull =
+            || self.outages.take_turn(image, false, self.pull_once(image, credentials.clone(), self.stall));
         for pause in self.pauses {
-            match self.pull_once(image, credentials.clone(), self.stall).await {
+            match pull().await {
                 Err(Error::ImageMissing { why, .. }) if classify_error::is_temporary(&why) => {
                     tracing::warn!(
                         image,
@@ -371,7 +373,7 @@ impl Images {
                 done => return done,
             }
         }
-        self.pull_once(image, credentials, self.stall).await
+        pull().await
     }
 
     /// Pulls an image without retrying. Dropping the future also aborts the pull in the engine.
@@ -390,9 +392,15 @@ impl Images {
         loop {
             let since = Instant::now();
             let error = match tokio::time::timeout(stall, progress.next()).await {
-                Ok(None) => return Ok(()),
-                Ok(Some(Ok(_))) => {
+                Ok(None) => {
                     self.outages.record_answer(image);
+                    return Ok(());
+                }
+                Ok(Some(Ok(news))) => {
+                    // Other news may follow from the manifest alone, and the layers may be on another server.
+                    if news.progress_detail.and_then(|detail| detail.current).is_some_and(|bytes| bytes > 0) {
+                        self.outages.record_answer(image);
+                    }
                     continue;
                 }
                 Ok(Some(Err(error))) => classify_error::pull_error(image, &error),

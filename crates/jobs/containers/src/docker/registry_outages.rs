@@ -66,7 +66,8 @@ impl RegistryOutages {
             return pull.await;
         }
 
-        let why = "the registry has just left another pull without an answer; see `troupe health`".to_owned();
+        // A timeout counts as temporary, so the job still outlasts a short outage.
+        let why = "timeout: the registry has just left another pull without an answer".to_owned();
         Err(Error::ImageMissing { image: image.to_owned(), why })
     }
 

@@ -47,6 +47,44 @@ impl ApplyCommand for StartRerun {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        self.start(context, RerunKind::Plain)
+    }
+}
+
+/// Runs a finished run again, with the jobs that its workflow gives today.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RereadRun {
+    pub rerun: StartRerun,
+    /// Has the id of `rerun`.
+    pub run: Box<NewRun>,
+}
+
+impl ApplyCommand for RereadRun {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        self.rerun.authority()
+    }
+
+    fn target_if_repeatable(&self) -> Option<KeyTarget> {
+        self.rerun.target_if_repeatable()
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        self.rerun.start(context, RerunKind::Reread(&self.run))
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum RerunKind<'a> {
+    Plain,
+    /// Holds the reason.
+    Rollback(&'a str),
+    Reread(&'a NewRun),
+}
+
+impl StartRerun {
+    fn start(&self, context: &mut ApplyContext<'_>, kind: RerunKind<'_>) -> ApplyResult {
         if self
             .options
             .debug_seconds
@@ -55,7 +93,7 @@ impl ApplyCommand for StartRerun {
             let most = limits::MAX_KEEP_SECONDS;
             return Err(invalid("keep_seconds", format!("expected 1 to {most} ({} hours)", most / 3600)));
         }
-        let reply = context.rerun_once(self, None)?;
+        let reply = context.rerun_once(self, kind)?;
         if let Reply::Run { id, duplicate: false, .. } = reply {
             context.state.set_rerun_options(id, self.options);
         }
@@ -72,11 +110,11 @@ struct Origin {
 }
 
 impl ApplyContext<'_> {
-    /// Reruns a run, at most once per idempotency key. With a reason, the rerun of a job is a rollback.
-    pub(super) fn rerun_once(&mut self, request: &StartRerun, rollback_reason: Option<&str>) -> ApplyResult {
+    /// Reruns a run, at most once per idempotency key.
+    pub(super) fn rerun_once(&mut self, request: &StartRerun, kind: RerunKind<'_>) -> ApplyResult {
         let StartRerun { id, of, scope, ref key, .. } = *request;
         if key.is_empty() {
-            return self.rerun(request, rollback_reason);
+            return self.start_rerun(request, kind);
         }
         if key.len() > limits::MAX_KEY_BYTES {
             let why = format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES);
@@ -94,14 +132,57 @@ impl ApplyContext<'_> {
             Some(RerunScope::Job(index)) => 2 + u32::from(index),
         };
         digest[16..20].copy_from_slice(&chosen.to_be_bytes());
-        digest[20] = u8::from(rollback_reason.is_some());
+        digest[20] = u8::from(matches!(kind, RerunKind::Rollback(_)));
         let stored: Arc<str> = format!("rerun:{key}").into();
         if let Some(reply) = self.find_run_by_key(&stored, key, digest)? {
             return Ok(reply);
         }
-        let made = self.rerun(request, rollback_reason)?;
+        let made = self.start_rerun(request, kind)?;
         self.remember_key(stored, KeyTarget::Run(id), digest);
         Ok(made)
+    }
+
+    fn start_rerun(&mut self, request: &StartRerun, kind: RerunKind<'_>) -> ApplyResult {
+        match kind {
+            RerunKind::Plain => self.rerun(request, None),
+            RerunKind::Rollback(reason) => self.rerun(request, Some(reason)),
+            RerunKind::Reread(run) => self.rerun_as(request, run),
+        }
+    }
+
+    fn rerun_as(&mut self, request: &StartRerun, run: &NewRun) -> ApplyResult {
+        let StartRerun { id, of, ref sender, .. } = *request;
+        let (repo, old) = self.state.check_rereadable(of)?;
+        let old = old.clone();
+        self.state.check_may_release(of, self.token)?;
+
+        let has_twin = id.numeric().is_some_and(|number| self.state.find_by_numeric_id(number).is_some());
+        if self.state.runs.contains(&id) || has_twin {
+            return Err(Refusal::AlreadyDone { what: format!("making the run {id}") });
+        }
+        if run.id != id || *run.path != *old.path {
+            return Err(invalid("run", "expected the id of the rerun, and the same workflow"));
+        }
+        self.validate(run)?;
+        self.state.check_open_limits(Some(repo), run.jobs.len())?;
+
+        // A run without jobs has no build number that the new one could share.
+        if old.jobs > 0 {
+            self.link_to_first_run(id, of, None);
+        }
+        let number = self.take_number(Some(repo));
+        let source =
+            RerunSource { run: of, sender, declared: run.jobs.len() as u16, jobs: &[], rollback: None };
+        let origin = RunOrigin {
+            repo: Some(repo),
+            number,
+            delivery: old.delivery,
+            rerun_of: Some(source),
+            event: Arc::clone(&old.event),
+            by: self.token,
+        };
+        self.create_run(run, origin);
+        Ok(Reply::Run { id, number, duplicate: false })
     }
 
     fn rerun(&mut self, request: &StartRerun, rollback_reason: Option<&str>) -> ApplyResult {

@@ -45,7 +45,7 @@ impl ApplyCommand for StartRollback {
             is_from_forge: false,
             key: self.key.clone(),
         };
-        context.rerun_once(&rerun, Some(&self.reason))
+        context.rerun_once(&rerun, super::reruns::RerunKind::Rollback(&self.reason))
     }
 }
 

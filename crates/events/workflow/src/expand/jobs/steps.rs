@@ -49,7 +49,7 @@ impl RunBuilder<'_> {
             Some(found) => evaluate_minutes(found, &variant.contexts).map_err(at)?,
             None => DEFAULT_TIMEOUT_MINUTES,
         });
-        let converted = self.convert_cached(job, work, scope).map_err(at)?;
+        let converted = self.convert_cached(job, work, scope)?;
         let own = (limit, environment.url, environment.skips_deployment);
         let known = converted.specs.borrow().get(&own).copied();
         let spec = match known {
@@ -82,12 +82,12 @@ impl RunBuilder<'_> {
     }
 
     /// Compiles a job, or returns the cached result. A step with an error is missing from the result, so the job must not run.
-    fn convert_cached(
+    pub(super) fn convert_cached(
         &mut self,
         job: &Job,
         work: &Steps,
         scope: &WorkflowScope<'_>,
-    ) -> Result<Rc<ConvertedJob>, Diagnostic> {
+    ) -> Result<Rc<ConvertedJob>, ExpandError> {
         let Self { converted, files, .. } = self;
         let key = (scope.path.to_owned(), job.id.value.clone());
         if let Some(known) = converted.get(&key) {
@@ -102,8 +102,8 @@ impl RunBuilder<'_> {
             &mut diags,
         );
         let extension = job.extension.as_ref().map(|found| parse_extension(&found.0, &mut diags));
-        if let Some(first) = diags.into_errors().into_iter().next() {
-            return Err(first);
+        if diags.has_errors() {
+            return Err(ExpandError::InSteps { path: scope.path.to_owned(), errors: diags.into_errors() });
         }
         let new = ConvertedJob { spec, extension: extension.unwrap_or_default(), specs: RefCell::default() };
         Ok(Rc::clone(converted.entry(key).or_insert(Rc::new(new))))

@@ -6,7 +6,6 @@ use domain::{JobId, RepoId, RunId};
 use forge_api::github::{RerunRequest, RerunTarget};
 use forge_sync::NoRerun;
 use history::{RunQuery, RunSearch};
-use state_machine::Command;
 
 use super::{Named, RunQueries, Runs};
 use crate::problem::Problem;
@@ -65,7 +64,7 @@ impl Runs<'_> {
         repo: RepoId,
         request: RerunRequest,
         key: &str,
-    ) -> Result<Result<Vec<Command>, NoRerun>, Problem> {
+    ) -> Result<Result<Vec<state_machine::StartRerun>, NoRerun>, Problem> {
         let old = self.commit_of(&request.target).await?.map(|commit| runs_of_commit(repo, &commit));
         let queries = self.load(Vec::from_iter(old)).await?;
         Ok(forge_sync::rerun_commands(&queries.state, repo, request, key))

@@ -20,6 +20,7 @@ mod pages;
 mod planned_checkouts;
 mod records;
 mod ref_heads;
+mod rereading;
 mod samples;
 mod search;
 mod size_advice;
