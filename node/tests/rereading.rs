@@ -43,7 +43,7 @@ jobs:
     assert_has(&first.run["jobs"][3].to_string(), &["all@v1", "all@v2", "rerun all jobs"]);
 
     for tag in ["v1", "v2"] {
-        tools.git(&["tag", tag]).unwrap();
+        fixtures::git(&tools.repo(), &["tag", tag]).unwrap();
     }
     let second = rerun(&team, &first, "").await;
     assert_eq!(outcomes(&second), ["succeeded", "skipped", "skipped", "succeeded"]);
@@ -82,5 +82,15 @@ async fn run_without_jobs_is_read_again_at_its_own_commit() {
     let state = team.node.store().state();
     let verdict = state.verdict(*state.repos.first().unwrap().0, commit).result;
     assert!(verdict.passes(), "{verdict:?}");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dispatch_on_a_misspelled_branch_is_refused_and_makes_no_run() {
+    let (team, _tools) =
+        start("on: workflow_dispatch\njobs: { a: { runs-on: linux, steps: [run: 'true'] } }").await;
+    let refused = team.cli("dispatch team/demo ci.yml --ref mian").await;
+    assert!(refused.code != 0 && refused.stderr.contains("mian"), "{}", refused.stderr);
+    assert!(team.node.store().state().runs.is_empty());
     team.node.stop().await;
 }

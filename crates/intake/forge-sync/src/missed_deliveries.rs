@@ -136,7 +136,8 @@ async fn accept(server: &Server, app: &App, repo: RepoId, delivery: &AppDelivery
                 .collect()
         }
         Some(rerun) => {
-            rerun_commands(&server.connector.state(), repo, rerun, &webhook.key).unwrap_or_default()
+            let reruns = rerun_commands(&server.connector.state(), repo, rerun, &webhook.key);
+            reruns.into_iter().flatten().map(Into::into).collect()
         }
         None => server.connector.admit(repo, webhook.deliveries()).await?.commands(),
     };

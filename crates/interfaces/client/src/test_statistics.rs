@@ -44,5 +44,5 @@ fn times_row(times: WorkflowTimesView) -> Vec<String> {
     let longest = times.millis.iter().copied().max().unwrap_or(0).max(1);
     let bars = times.millis.iter().map(|millis| BARS[(millis * 7 / longest) as usize]).collect();
     let change = table::or_dash(times.describe_change().as_deref());
-    vec![times.path, format_millis(times.median_millis), change, bars]
+    vec![times.path.clone(), format_millis(times.median()), change, bars]
 }

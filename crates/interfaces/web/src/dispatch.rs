@@ -9,6 +9,7 @@ use domain::{
 };
 use maud::{Markup, html};
 
+use crate::forms::{Fields, FormPage, Submit};
 use crate::fragments::short_ref;
 use crate::html::widgets::options;
 use crate::html::{Page, Section, Status};
@@ -35,46 +36,49 @@ fn field_name(input: &DispatchInput) -> String {
     format!("input.{}", input.name)
 }
 
-pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
+pub(super) fn form(visit: &Visit, repo: &RepoName, fields: Fields<'_>) -> Result<Page, Problem> {
     let queries = visit.queries();
     let (id, triggers, workflow) = find_workflow(visit, &queries, repo)?;
     visit.require(Right::Dispatch, Subject::Repo(id))?;
-    let title = format!("Run {}", workflow.name);
     let body = html! {
-        form.card.dialog method="post" {
-            h1 { (title) }
-            p.muted { (repo) " · " (workflow.path) }
-            (visit.hidden_fields())
-            label.field { "Branch or tag" input name="ref" value=(short_ref(&triggers.git_ref)) required; }
-            @for input in workflow.inputs.iter() { (field(input)) }
-            datalist #environments { @for one in queries.environments(id) { option value=(one.name) {} } }
-            @if workflow.inputs_omitted {
-                p.notice.held { "The inputs of this workflow are too large for a form. Set them on the command line." }
-            }
-            div.actions { button.primary { "Run workflow" } a.button href={ "/repos/" (repo) } { "Back" } }
+        p.muted { (repo) " · " (workflow.path) }
+        label.field { "Branch or tag" input name="ref" value=(fields.value("ref", short_ref(&triggers.git_ref))) required; }
+        @for input in workflow.inputs.iter() { (field(input, fields)) }
+        datalist #environments { @for one in queries.environments(id) { option value=(one.name) {} } }
+        @if workflow.inputs_omitted {
+            p.notice.held { "The inputs of this workflow are too large for a form. Set them on the command line." }
         }
     };
-    Ok(Page::new(Section::Repos, title, body))
+
+    let page = FormPage {
+        section: Some(Section::Repos),
+        title: format!("Run {}", workflow.name),
+        body,
+        submit: Submit::Primary("Run workflow"),
+        back: &format!("/repos/{repo}"),
+    };
+    Ok(page.render(visit, fields))
 }
 
-fn field(input: &DispatchInput) -> Markup {
+fn field(input: &DispatchInput, fields: Fields<'_>) -> Markup {
     let name = field_name(input);
-    let default = input.default.as_deref().unwrap_or_default();
+    let value = fields.value(&name, input.default.as_deref().unwrap_or_default());
+    let is_checked = if fields.is_refused() { !value.is_empty() } else { value.eq_ignore_ascii_case("true") };
     let label = html! { span { (input.name) @if input.required { " (required)" } br; span.muted { (input.description) } } };
     html! {
         @match input.kind.as_str() {
             "boolean" => label.check {
-                input type="checkbox" name=(name) checked[default.eq_ignore_ascii_case("true")]; (label)
+                input type="checkbox" name=(name) checked[is_checked]; (label)
             },
             "choice" => label.field {
-                (label) select name=(name) { (options(input.options.iter().map(|one| (one.as_str(), one.as_str())), default)) }
+                (label) select name=(name) { (options(input.options.iter().map(|one| (one.as_str(), one.as_str())), value)) }
             },
             "number" => label.field {
-                (label) input type="number" step="any" name=(name) value=(default) required[input.required];
+                (label) input type="number" step="any" name=(name) value=(value) required[input.required];
             },
             kind => label.field {
                 (label)
-                input name=(name) value=(default) required[input.required] list=[(kind == "environment").then_some("environments")];
+                input name=(name) value=(value) required[input.required] list=[(kind == "environment").then_some("environments")];
             },
         }
     }
@@ -107,8 +111,12 @@ pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
         git_ref: Some(form.get("ref").trim().to_owned()),
         inputs: inputs.collect(),
     };
-    let accepted = visit.post(Dispatch { repo: repo.to_string() }, form, &body).await?;
-    Ok(reply::redirect(&format!("/deliveries/{}", accepted.delivery.unwrap_or_default())))
+    Ok(match visit.post(Dispatch { repo: repo.to_string() }, form, &body).await {
+        Ok(accepted) => reply::redirect(&format!("/deliveries/{}", accepted.delivery.unwrap_or_default())),
+        Err(problem) => {
+            visit.show_refusal(&self::form(visit, repo, Fields::refused(form, &problem))?, &problem)
+        }
+    })
 }
 
 /// Redirects to the delivery's first run. Until a run exists, shows the delivery's status.

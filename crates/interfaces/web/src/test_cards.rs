@@ -25,7 +25,7 @@ pub(super) fn render(view: &RepoTestsView) -> Markup {
         @for one in &view.workflows {
             tr {
                 td { (crate::fragments::short_workflow(&one.path)) }
-                td.number { (format_millis(one.median_millis)) }
+                td.number { (format_millis(one.median())) }
                 td.number { (one.describe_change().unwrap_or_default()) }
                 td { (chart(one)) }
             }

@@ -17,3 +17,11 @@ fn search_finds_sections_with_all_words_and_puts_titles_first() {
     assert!(find("cctray.xml").iter().any(|section| section.address.starts_with("guides/pages.md#")));
     assert!(find("badges unheard-of").is_empty() && find(" ").is_empty());
 }
+
+#[test]
+fn search_takes_questions_and_other_forms_of_a_word() {
+    assert_eq!(find("How do I add a secret?")[0].address, "guides/connect-a-repository.md#secrets");
+    for search in ["draining", "drain a node", "drained nodes"] {
+        assert!(find(search)[0].address.starts_with("operations/cluster.md#"), "{search}");
+    }
+}

@@ -108,7 +108,11 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
         true => delivery.tries >= MAX_TRIES,
         false => delivery.tries >= MAX_TRIES_FOR_COMMIT && waited >= MIN_COMMIT_WAIT_MILLIS,
     };
+    let is_typed_ref =
+        event.kind == EventKind::WorkflowDispatch && event.commit.is_empty() && delivery.by.is_some();
     let why = match error {
+        // The person waits for the answer, and a failed run would count against the workflow.
+        ExpansionError::Missing(why) if is_typed_ref => return FailureAction::NoRun(why.to_string()),
         ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why.to_string()),
         ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => {
             return FailureAction::Retry(why.to_string());

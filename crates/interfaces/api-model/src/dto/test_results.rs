@@ -104,10 +104,24 @@ pub struct WorkflowTimesView {
 }
 
 impl WorkflowTimesView {
+    /// Returns the median of all the runs.
+    #[must_use]
+    pub fn median(&self) -> u64 {
+        median(&self.millis).unwrap_or(0)
+    }
+
     /// Returns the change of the median for people, such as `+12 %`.
     #[must_use]
     pub fn describe_change(&self) -> Option<String> {
         let earlier = self.earlier_median_millis.filter(|millis| *millis > 0)?;
         Some(format!("{:+} %", ((self.median_millis as f64 / earlier as f64 - 1.0) * 100.0).round() as i64))
     }
+}
+
+#[must_use]
+pub fn median(all: &[u64]) -> Option<u64> {
+    let mut sorted = all.to_vec();
+    sorted.sort_unstable();
+    let upper = *sorted.get(sorted.len() / 2)?;
+    Some(sorted[(sorted.len() - 1) / 2].midpoint(upper))
 }

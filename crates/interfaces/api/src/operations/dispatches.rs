@@ -82,7 +82,7 @@ fn dispatch_payload(inputs: BTreeMap<String, Input>, git_ref: &str, workflow: &s
     json!({ "inputs": serde_json::Map::from_iter(inputs), "ref": git_ref, "workflow": workflow })
 }
 
-/// Waits for the first try to expand a delivery of one workflow, and fails if its name or its inputs were refused. Every other
+/// Waits for the first try to expand a delivery of one workflow, and fails if its name, ref or inputs were refused. Every other
 /// fault of such a delivery becomes a failed run.
 async fn check_inputs(call: &Context<'_>, id: DeliveryId) -> Result<(), Problem> {
     let mut applied = call.api.store.applied();

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::history::{JobAttempt, groups_that_may_show_flakes};
 use super::stored::read;
+use crate::dto::median;
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
 use crate::query::{Queries, RunList, RunQueries, RunSearch};
 use crate::services::Api;
@@ -184,10 +185,4 @@ fn times(queries: &RunQueries, newest_first: &[(RunId, &Run)]) -> Vec<WorkflowTi
         WorkflowTimesView { path: path.to_owned(), millis, median_millis, earlier_median_millis }
     };
     by_path.into_iter().map(view).collect()
-}
-
-fn median(all: &[u64]) -> Option<u64> {
-    let mut sorted = all.to_vec();
-    sorted.sort_unstable();
-    sorted.get(sorted.len() / 2).copied()
 }

@@ -34,6 +34,9 @@ pub fn describe_setting<'a>(reference: &'a str, name: &str) -> Option<&'a str> {
 
 /// Answers with a page, a picture, or the results of a search.
 pub(super) fn answer(visit: &Visit, path: &str) -> Answer {
+    if path.is_empty() {
+        return Ok(reply::redirect("/manual/README.md"));
+    }
     if let Some(picture) = read_file(path, ".png") {
         return Ok(reply::png(picture));
     }

@@ -11,6 +11,10 @@ use super::{anchor, contents, plain_text, read};
 use crate::html::widgets::{empty, omitted_count};
 
 const MAX_WORDS: usize = 10;
+const MIN_STEM_BYTES: usize = 4;
+const FILLERS: [&str; 16] = [
+    "a", "an", "are", "can", "do", "does", "how", "i", "is", "my", "the", "to", "we", "what", "where", "why",
+];
 const MAX_RESULTS: usize = 30;
 const MAX_EXCERPT_CHARS: usize = 200;
 
@@ -20,6 +24,7 @@ pub struct Section {
     /// Of the page, and then of the section.
     title: String,
     text: String,
+    is_generated: bool,
 }
 
 static SECTIONS: LazyLock<Vec<Section>> = LazyLock::new(|| {
@@ -30,6 +35,7 @@ static SECTIONS: LazyLock<Vec<Section>> = LazyLock::new(|| {
 fn split(page_title: &str, path: &str, text: &str) -> Vec<Section> {
     let events = Vec::from_iter(Parser::new_ext(text, Options::ENABLE_TABLES));
     let sections = events.chunk_by(|_, next| !matches!(next, Event::Start(Tag::Heading { .. })));
+    let is_generated = text.contains("<!-- Generated ");
 
     let section = |(index, events): (usize, &[Event<'_>])| {
         let end =
@@ -39,16 +45,30 @@ fn split(page_title: &str, path: &str, text: &str) -> Vec<Section> {
             address: format!("{path}#{}", anchor(events)),
             title: if index == 0 { page_title.to_owned() } else { format!("{page_title}: {heading}") },
             text: plain_text(events[end..].iter()),
+            is_generated,
         }
     };
     sections.enumerate().map(section).collect()
 }
 
+/// Returns what to look for: the search's words without endings, and without those that only make it a question.
 fn lowercase_words(search: &str) -> Vec<String> {
-    search.split_whitespace().take(MAX_WORDS).map(str::to_lowercase).collect()
+    let search = search.to_lowercase();
+    let all = Vec::from_iter(search.split_whitespace().map(|word| word.trim_matches(['?', '!', ',', '"'])));
+    let has_others = all.iter().any(|word| !FILLERS.contains(word));
+
+    let words = all.into_iter().filter(|word| !(word.is_empty() || has_others && FILLERS.contains(word)));
+    words.take(MAX_WORDS).map(|word| without_ending(word).to_owned()).collect()
 }
 
-/// Sections with the words in their title come first. Others keep the order of the contents, which begin with the guides.
+/// What remains is part of the word and of its other forms, and sections are searched for parts of words.
+fn without_ending(word: &str) -> &str {
+    let mut stems = ["ing", "ed", "s"].into_iter().filter_map(|ending| word.strip_suffix(ending));
+    stems.find(|stem| stem.len() >= MIN_STEM_BYTES).unwrap_or(word)
+}
+
+/// Sections with the words in their title come first, and written pages before generated ones. Others keep the order of the
+/// contents, which begin with the guides.
 #[must_use]
 pub fn find(search: &str) -> Vec<&'static Section> {
     let words = lowercase_words(search);
@@ -61,7 +81,7 @@ pub fn find(search: &str) -> Vec<&'static Section> {
         }
     }
 
-    found.sort_by_key(|(in_title, _)| Reverse(*in_title));
+    found.sort_by_key(|(in_title, section)| (*in_title == 0, section.is_generated, Reverse(*in_title)));
     found.into_iter().map(|(_, section)| section).collect()
 }
 

@@ -113,10 +113,18 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("migrate", Post(|visit, form, _| Box::pin(migrate::submit(visit, form)))),
     ("settings/**", page!(|visit, owner| settings::page(visit, owner).await?)),
     ("settings/**", Post(|visit, form, owner| Box::pin(settings::submit(visit, owner, form)))),
-    ("dispatch/**", page!(|visit, name| dispatch::form(visit, &parse("repository", name)?)?)),
+    (
+        "dispatch/**",
+        page!(|visit, name| dispatch::form(
+            visit,
+            &parse("repository", name)?,
+            crate::forms::Fields::STORED
+        )?),
+    ),
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("deployments/**", page!(|visit, name| deployments::page(visit, name).await?)),
+    ("manual", Get(|visit, _| Box::pin(async { manual::answer(visit, "") }))),
     ("manual/**", Get(|visit, path| Box::pin(async { manual::answer(visit, path) }))),
     ("usage", page!(|visit, _| usage::page(visit).await?)),
     ("usage.csv", Get(|visit, _| Box::pin(visit.download()))),

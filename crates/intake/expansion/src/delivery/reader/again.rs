@@ -51,7 +51,8 @@ fn has_lacked_action(state: &ClusterState, id: JobId, job: &Job) -> bool {
     let own = state.specs.get(&id).filter(|_| job.form == JobForm::Undecided);
     let spec = state.once_undecided.get(&id).map(|(spec, _)| spec).or(own);
     let lacks_action = || {
-        spec.and_then(|spec| codec::decode(&spec.0).ok()).is_some_and(|spec| workflow::lacks_action(&spec))
+        spec.and_then(|spec| codec::decode(&spec.0, domain::limits::MAX_SPEC_BYTES).ok())
+            .is_some_and(|spec| workflow::lacks_action(&spec))
     };
     job.outcome() == Some(Outcome::Failed) && lacks_action()
 }

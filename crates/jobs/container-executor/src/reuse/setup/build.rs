@@ -56,7 +56,7 @@ pub(crate) async fn store(
         Ok(bytes) => (Outcome::Succeeded, String::new(), format!("stored the snapshot ({bytes} bytes)")),
         Err(error) => {
             let why = running.log.masked(&error.to_string());
-            (error.outcome(), why.clone(), format!("no snapshot: {}", why.escape_debug()))
+            (error.outcome(), why.clone(), format!("no snapshot: {}", common::text::one_line(&why)))
         }
     };
     running.log.write_message(running.inputs.spec.steps.len() as u16 - 1, &line).await;

@@ -187,7 +187,7 @@ impl Shortcut for Snapshot<'_> {
             None => why,
         };
         let why: String = self.running.log.masked(&why).chars().take(MAX_REASON_CHARS).collect();
-        let line = format!("the set-up is not reused: {}", why.escape_debug());
+        let line = format!("the set-up is not reused: {}", common::text::one_line(&why));
         self.record(Reuse::Miss { why, builder }, 0, None).await?;
         Ok(has_work_to_reuse(self.machine, &self.running.inputs).then_some(line))
     }
