@@ -51,6 +51,13 @@ async fn push_reaches_the_cluster_without_its_first_peer_and_starts_one_run() {
     forge.set_member("acme", "bot", Some(fixtures::mock_forge::Role::Admin));
     let (id, git) =
         connect(&cluster, &forge, json!({ "kind": "gitlab", "token": forge.personal_token("bot") })).await;
+    // Two peers that do the same work at once must not leave two webhooks for one address.
+    let enable = async |peer: usize| {
+        let answer =
+            cluster.nodes[peer].request(Method::PUT, "/v1/connections/forge/repos/acme/app").send().await;
+        answer.unwrap().status().is_success()
+    };
+    assert!(futures::future::join_all([1, 2].map(enable)).await.contains(&true));
     until("each peer has a webhook", async || (forge.hooks().len() == 3).then_some(())).await;
 
     cluster.nodes[0].kill();
@@ -176,6 +183,9 @@ async fn stored_settings_apply_without_a_restart_and_keep_their_secrets() {
         ("cluster set image.apt_mirror=mirror.example.com", "http or https URL"),
         ("cluster set actions.sources=acme=https://me:secret@example.com", "has a login"),
         ("cluster set runner.default_image=", "name of an image"),
+        ("cluster set image.base=http://example.com/ubuntu", "name of an image"),
+        ("cluster set queue.log_days=0", "troupe cluster unset"),
+        ("cluster set http.public_url=http://127.0.0.1:1", "nothing listens"),
         ("cluster set backup.keep=0", "1 to 1000"),
         ("cluster set raft.election_ms=900", "each node's file"),
         ("cluster set mail.url=mail.example.com", "smtps://"),
@@ -210,6 +220,25 @@ async fn stored_setting_applies_while_a_peer_is_dead() {
     cluster.leader().await;
     put(&cluster, "/v1/cluster/config", json!({ "set": { "storage.replicas": "1" } })).await;
     assert_eq!(cluster.nodes[1].get("/v1/storage").await["replicas"], 1);
+
+    put(&cluster, "/v1/cluster/config", json!({ "set": { "http.public_url": cluster.nodes[2].url() } }))
+        .await;
+    let refused = cluster.nodes[0].cli(&["cluster", "remove", "node-3", "--yes"]);
+    assert!(refused.err.contains("http.public_url"), "{}", refused.err);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn value_that_does_not_fit_one_file_blocks_no_other_setting() {
+    let mut cluster = three_peers().await;
+    put(&cluster, "/v1/cluster/config", json!({ "set": { "queue.log_days": "6", "mail.url": "smtps://127.0.0.1:1", "mail.from": "ci@example.com" } })).await;
+    cluster.nodes[2].kill();
+    cluster.nodes[2].environment.push(("TROUPE_QUEUE__RETENTION_HOURS", "48".into()));
+    cluster.start_node(2);
+    cluster.nodes[0].health_with("queue.log_days is 6").await;
+
+    let shown = cluster.nodes[2].cli(&["cluster", "set", "backup.keep=6"]).expect_success();
+    assert!(shown.contains("stored"), "{shown}");
+    assert!(cluster.nodes[2].cli(&["cluster", "config"]).expect_success().contains("ci@example.com"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +270,12 @@ async fn one_node_becomes_three_with_mail_a_bucket_and_an_address_without_an_edi
     output("submit --require name==n2 --follow echo").await;
     let list = format!("{}/output?list-type=2&prefix=ci", bucket.options["endpoint"]);
     until("the log is in the bucket", async || {
-        let request = reqwest::Client::new().get(&list).bearer_auth(&bucket.options["bearer_token"]);
+        let request = egress::http::for_downloads()
+            .no_proxy()
+            .build()
+            .unwrap()
+            .get(&list)
+            .bearer_auth(&bucket.options["bearer_token"]);
         request.send().await.unwrap().text().await.unwrap().contains("<Key>").then_some(())
     })
     .await;

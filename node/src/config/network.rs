@@ -63,7 +63,7 @@ impl Network {
 
         // The text may be a private key.
         let found = "without a valid certificate".to_owned();
-        let expected = "the text of a PEM file; pass a file with --file network.cas=FILE".to_owned();
+        let expected = "a CA's certificate in PEM format, and not its key; on the command line, use --file network.cas=FILE".to_owned();
         Err(super::Error::Invalid { field: domain::settings::CAS.name, found, expected })
     }
 }

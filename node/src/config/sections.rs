@@ -242,7 +242,7 @@ pub struct Runner {
     pub pull_after_seconds: u64,
     /// Mirrors and credentials by registry host (`docker.io` for Docker Hub). Each entry is a table with
     /// `mirror` (`HOST[:PORT][/PATH]`), `user` and `password_file`. Every job can pull any image that these
-    /// credentials give access to.
+    /// credentials give access to. `troupe cluster set` takes the mirrors alone, as `runner.mirrors=REGISTRY=MIRROR,...`.
     pub registries: BTreeMap<String, super::registry::Registry>,
     /// `UID:GID` for containers whose workflow specifies no user, such as `1000:1000`; empty means the
     /// image's user. A node that does not run as root must set its own user here or use a rootless engine,

@@ -16,15 +16,9 @@ pub(crate) const MAIL_PASSWORD: &str = "mail.password";
 const MIRRORS: &str = "runner.mirrors";
 /// These are sealed, and never shown.
 pub(crate) const SECRETS: [&str; 3] = ["backup.bucket_options", MAIL_PASSWORD, "storage.bucket_options"];
-/// A node needs these shared settings before it has the state, or cannot change them while it runs.
-const ONLY_IN_FILES: [&str; 3] = ["leases.", "pools.", "raft."];
 
 /// Stored values by name. A secret is the text that was typed.
 pub(crate) type Overrides = BTreeMap<String, Value>;
-
-pub(crate) fn is_only_in_files(name: &str) -> bool {
-    ONLY_IN_FILES.iter().any(|section| name.starts_with(section))
-}
 
 impl Config {
     /// Returns the shared settings in the form that the cluster keeps, in which no 0 stands for a default.
@@ -136,9 +130,13 @@ pub(crate) fn parse_like(current: &Value, text: &str) -> Result<Value, &'static 
         Value::Number(_) => Value::Number(text.parse().map_err(|_| "expected a whole number")?),
         Value::Flag(_) => Value::Flag(text.parse().map_err(|_| "expected true or false")?),
         Value::Text(_) => Value::Text(text.to_owned()),
-        Value::List(_) if text.starts_with(['[', '{']) => {
-            return Err("expected entries with commas between them, without brackets");
-        }
+        Value::List(_) if text.starts_with(['[', '{']) => match text.parse() {
+            Ok(toml::Value::Array(items)) if items.iter().all(toml::Value::is_str) => {
+                Value::List(items.iter().filter_map(toml::Value::as_str).map(str::to_owned).collect())
+            }
+            Ok(table @ toml::Value::Table(_)) => from_toml(&table),
+            _ => return Err("expected entries with commas between them, without brackets"),
+        },
         Value::List(_) => split_list(text),
     })
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::Problem;
+use api::config::{is_only_in_files, is_per_node_setting};
 use api::dto::{ConfigChanges, ConfigSource, ConfigView};
 use api::operations::config::NodeConfig;
 use cluster_state::ClusterState;
@@ -33,12 +34,14 @@ impl NodeConfig for LiveConfig {
         let defaults = Config::default().shared_values();
         let file = &self.file.config;
         let mut values = self.current().config.shared_values();
-        for (name, value) in values.iter_mut().filter(|(name, _)| {
-            !state.has_one_member()
-                && !api::config::is_per_node_setting(name)
-                && !follows_stored_time(state, name)
-        }) {
-            value.clone_from(&state.settings.get(name).unwrap_or(value).clone());
+        // After a stored value is removed, the leader takes a moment to adopt that of the files.
+        let upcoming = state.settings_to_adopt(&Vec::from_iter(state.peers().map(|(id, _)| *id)));
+        for (name, value) in &mut values {
+            let follows_cluster =
+                !state.has_one_member() && !is_per_node_setting(name) && !follows_stored_time(state, name);
+            if follows_cluster || state.stored_config.contains(name) {
+                *value = upcoming.get(name).or(state.settings.get(name)).unwrap_or(value).clone();
+            }
         }
 
         let has_own = [
@@ -58,7 +61,7 @@ impl NodeConfig for LiveConfig {
                 true => ConfigSource::Default,
                 false => ConfigSource::File,
             };
-            let storable = !stored::is_only_in_files(name);
+            let storable = !is_only_in_files(name);
             ConfigView {
                 name: name.to_string(),
                 value: text,
@@ -88,7 +91,7 @@ impl NodeConfig for LiveConfig {
         // A fault in one section must not block the repair of another.
         let named = || changes.set.keys().chain(&changes.unset);
         lost.retain(|secret| named().all(|name| name != secret));
-        let is_named = |section: &str| section.is_empty() || named().any(|name| section_of(name) == section);
+        let is_named = |section: &str| named().any(|name| section_of(name) == section);
         let after = Effective::new(&self.file.config, &overrides, &lost);
         if let Some((_, error)) = after.failures.iter().find(|(section, _)| is_named(section)) {
             return Err(Problem::invalid("settings", error.to_string()));
@@ -141,22 +144,37 @@ fn parse(current: &Values, name: &str, text: &str) -> Result<Value, Problem> {
         ));
     }
 
-    let names_images = ["runner.default_image", "runner.engine_image"].contains(&name)
-        || name == "runner.images" && !text.is_empty();
-    let lacks_name = |entry: &str| entry.trim().is_empty() || entry.trim().ends_with('=');
-    if names_images && text.split(',').any(lacks_name) {
-        return Err(Problem::invalid(
-            name,
-            "expected the name of an image; `troupe cluster unset` removes a value",
-        ));
-    }
+    let text = text.trim();
+    check_value(name, text).map_err(|why| Problem::invalid(name, why))?;
 
-    let why = "the cluster cannot store it; correct the name, or set it in each node's file. `troupe cluster config` lists the names";
-    let known = current
-        .get(name)
-        .filter(|_| !stored::is_only_in_files(name))
-        .ok_or_else(|| Problem::invalid(name, why))?;
-    stored::parse_like(known, text.trim()).map_err(|why| Problem::invalid(name, why))
+    let unknown = "the cluster stores no such setting; `troupe cluster config` lists the names";
+    let known = current.get(name).ok_or_else(|| Problem::invalid(name, unknown))?;
+    stored::parse_like(known, text).map_err(|why| Problem::invalid(name, why))
+}
+
+/// Refuses what a file may have, but what would be a mistake for the whole cluster.
+fn check_value(name: &str, text: &str) -> Result<(), &'static str> {
+    let is_image =
+        |image: &str| !image.is_empty() && !image.contains("://") && !image.contains(char::is_whitespace);
+    let lacks_image = match name {
+        "runner.default_image" | "runner.engine_image" => !is_image(text),
+        "image.base" | "image.fallback_base" => !text.is_empty() && !is_image(text),
+        "runner.images" => {
+            text.split(',').any(|entry| entry.trim_end().ends_with('=') || entry.contains("://"))
+        }
+        _ => false,
+    };
+
+    match name {
+        _ if is_only_in_files(name) => Err("the cluster cannot store it; set it in each node's file"),
+        _ if lacks_image => Err("expected the name of an image, such as ubuntu:24.04"),
+        "network.cas" if text.is_empty() => Err("it is empty; to remove the CAs, use `troupe cluster unset`"),
+        // The stored number would not follow a later change of the others.
+        "queue.artifact_days" | "queue.log_days" | "queue.retention_hours" if text == "0" => {
+            Err("0 stands for the default; to get that, use `troupe cluster unset`")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The nodes keep no copy of what they have moved to a bucket.

@@ -2,6 +2,7 @@
 
 mod changes;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,8 +29,8 @@ pub(crate) struct Effective {
     pub(crate) mailer: Option<notify::Mailer>,
     pub(crate) bucket: Option<Bucket>,
     pub(crate) backup_bucket: Option<BackupBucket>,
-    /// Why clients are missing, by section. The empty section stands for all.
-    failures: Vec<(&'static str, Error)>,
+    /// Why clients are missing or stored values do not apply, by section.
+    failures: Vec<(String, Error)>,
 }
 
 impl Effective {
@@ -41,25 +42,34 @@ impl Effective {
 
     /// `lost` names the stored secrets that cannot be opened.
     fn new(file: &Config, overrides: &Overrides, lost: &[&'static str]) -> Self {
+        let whole =
+            if overrides.is_empty() { Some(file.clone()) } else { file.with_overrides(overrides).ok() };
+        let is_whole = whole.is_some();
         let mut own = Self {
-            config: file.clone(),
+            config: whole.unwrap_or_else(|| file.clone()),
             mailer: None,
             bucket: None,
             backup_bucket: None,
             failures: Vec::new(),
         };
-        if !overrides.is_empty() {
-            let Some(config) = own.keep("", file.with_overrides(overrides).map(Some).map_err(Error::from))
-            else {
-                return own;
-            };
-            own.config = config;
+        // A stored value may not fit this node's file. That must not keep the other sections from applying.
+        for section in
+            BTreeSet::from_iter(overrides.keys().filter(|_| !is_whole).map(|name| section_of(name)))
+        {
+            let mut part = overrides.clone();
+            part.retain(|name, _| section_of(name) == section);
+            match own.config.with_overrides(&part) {
+                Ok(config) => own.config = config,
+                Err(error) => own.failures.push((section.to_owned(), error.into())),
+            }
         }
+
         // Only peers send mail and reach buckets.
         if file.node.role == Role::Worker {
             return own;
         }
-        own.failures.extend(lost.iter().map(|&name| (section_of(name), Error::StoredSecret { name })));
+        own.failures
+            .extend(lost.iter().map(|&name| (section_of(name).to_owned(), Error::StoredSecret { name })));
 
         let Mail { url, user, password_file, from } = own.config.mail.clone();
         let mail = notify::MailSettings { url, user, password_file, from };
@@ -77,7 +87,7 @@ impl Effective {
     }
 
     fn keep<T>(&mut self, section: &'static str, built: Result<Option<T>, Error>) -> Option<T> {
-        let built = built.map_err(|error| self.failures.push((section, error))).ok()?;
+        let built = built.map_err(|error| self.failures.push((section.to_owned(), error))).ok()?;
         built.filter(|_| self.failures.iter().all(|(failed, _)| *failed != section))
     }
 }

@@ -56,22 +56,33 @@ impl ForgeApi<'_> {
         }
         let purpose = format!("manage the webhooks of {full_name}");
         let list = format!("{}/hooks", self.repo_path(full_name)?);
-        let mut surplus = self.pages(&purpose, &list).all::<Hook>().await?;
+        let mut surplus = self.hooks(full_name).await?;
         surplus.retain(|hook| hook.url().is_some_and(&is_own));
 
         // A forge may refuse the address of one peer. That must neither stop the others, nor let their webhooks pile up.
         let mut result = Ok(());
+        let mut created = Vec::new();
         for webhook in wanted {
             let found = surplus.iter().position(|hook| hook.url() == Some(webhook.url));
             if let Some(index) = found.filter(|_| existing == ExistingWebhooks::Keep) {
                 surplus.remove(index);
-            } else if let Some(body) = self.platform()?.new_webhook(webhook)
-                && let Err(error) =
-                    self.send(Call::post(&format!("create a webhook for {full_name}"), &list, &body)).await
-            {
-                surplus.retain(|hook| hook.url() != Some(webhook.url));
-                result = Err(error);
+            } else if let Some(body) = self.platform()?.new_webhook(webhook) {
+                match self.send(Call::post(&format!("create a webhook for {full_name}"), &list, &body)).await
+                {
+                    Ok(_) => created.push(webhook.url),
+                    Err(error) => {
+                        surplus.retain(|hook| hook.url() != Some(webhook.url));
+                        result = Err(error);
+                    }
+                }
             }
+        }
+
+        // Another peer may be doing the same. Both keep the newest webhook of each URL.
+        if !created.is_empty() {
+            let is_created = |hook: &Hook| hook.url().is_some_and(|url| created.contains(&url));
+            surplus.retain(|hook| !is_created(hook));
+            surplus.extend(all_but_newest(self.hooks(full_name).await?.into_iter().filter(is_created)));
         }
 
         // After a failure, an old address may be the only one that the forge has.
@@ -83,9 +94,21 @@ impl ForgeApi<'_> {
     }
 
     pub async fn webhook_urls(&self, full_name: &str) -> Result<Vec<String>, Error> {
-        let purpose = format!("list the webhooks of {full_name}");
-        let list = format!("{}/hooks", self.repo_path(full_name)?);
-        let hooks = self.pages(&purpose, &list).all::<Hook>().await?;
-        Ok(hooks.iter().filter_map(Hook::url).map(str::to_owned).collect())
+        Ok(self.hooks(full_name).await?.iter().filter_map(Hook::url).map(str::to_owned).collect())
     }
+
+    async fn hooks(&self, full_name: &str) -> Result<Vec<Hook>, Error> {
+        let purpose = format!("manage the webhooks of {full_name}");
+        let list = format!("{}/hooks", self.repo_path(full_name)?);
+        self.pages(&purpose, &list).all::<Hook>().await
+    }
+}
+
+fn all_but_newest(hooks: impl Iterator<Item = Hook>) -> Vec<Hook> {
+    let mut hooks = Vec::from_iter(hooks);
+    hooks.sort_by_key(|hook| std::cmp::Reverse(hook.id));
+
+    let mut urls = std::collections::HashSet::new();
+    hooks.retain(|hook| !urls.insert(hook.url().map(str::to_owned)));
+    hooks
 }

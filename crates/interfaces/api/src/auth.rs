@@ -107,6 +107,12 @@ impl Api {
         let base_url = self.connector.base_url();
         let mut urls = self.connector.entrances();
         urls.sort_by_key(|url| *url != base_url);
+        // A mistake in the public URL must not lock out the command that would correct it.
+        let peers = self.store.state_without_old_runs().peer_urls();
+        let others = Vec::from_iter(
+            peers.into_iter().filter(|peer| urls.iter().all(|url| !domain::is_same_address(url, peer))),
+        );
+        urls.extend(others);
         Some(Vec::from_iter(urls.iter().map(|url| self.connector.encrypt(url))).join(" "))
     }
 

@@ -218,5 +218,12 @@ impl Queue {
 pub fn is_per_node_setting(name: &str) -> bool {
     [settings::BUCKET.name, settings::BACKUP_BUCKET.name, settings::BACKUP_INTERVAL_SECONDS.name]
         .contains(&name)
-        || ["leases.", "mail.", "pools.", "raft."].iter().any(|section| name.starts_with(section))
+        || settings::section_of(name) == "mail"
+        || is_only_in_files(name)
+}
+
+/// A node needs these shared settings before it has the state, or cannot change them while it runs.
+#[must_use]
+pub fn is_only_in_files(name: &str) -> bool {
+    ["leases", "pools", "raft"].contains(&settings::section_of(name))
 }

@@ -39,7 +39,9 @@ pub async fn adopt_stored_settings(client: &Client, file: &Config) -> Option<Con
     let known = file.shared_values();
     let parse = |one: ConfigView| {
         let value = stored::parse_like(known.get(one.name.as_str())?, &one.value).ok()?;
-        (one.source == ConfigSource::Stored).then_some((one.name, value))
+        // These are incomplete without their stored credentials, and no check calls them.
+        let needs_secret = one.name == "mail.user" || one.name.ends_with(".bucket");
+        (one.source == ConfigSource::Stored && !needs_secret).then_some((one.name, value))
     };
 
     let config = file.with_overrides(&listed.into_iter().filter_map(parse).collect()).ok()?;

@@ -258,8 +258,13 @@ pub(super) fn settings(facts: &Facts) -> Vec<Finding> {
         let problem = format!("{name} differs: {}; {effect}", each.collect::<Vec<_>>().join(", "));
         let deviating = values.iter().filter(|(value, _)| Some(**value) != agreed);
         let deviating: Vec<_> = deviating.flat_map(|(_, ids)| names_of(ids)).collect();
-        Finding::new(Warning, problem, "store one value with `troupe cluster set`, or set the same value on all nodes and restart those that you change")
-            .with_nodes(&deviating)
+        let advice = match crate::config::is_only_in_files(name) {
+            true => "set the same value on all nodes, and restart those that you change",
+            false => {
+                "store one value with `troupe cluster set`, or set the same value on all nodes and restart those that you change"
+            }
+        };
+        Finding::new(Warning, problem, advice).with_nodes(&deviating)
     };
     facts.state.differing_settings().into_iter().map(finding).collect()
 }

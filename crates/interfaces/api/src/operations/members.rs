@@ -32,6 +32,10 @@ async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, P
         return Ok(MemberRemoved { removed: node.to_string(), name: name.to_string(), storage });
     }
     let member = find_member(call, text).await?;
+    if call.queries().peer_at(&call.api.public_url()) == Some(member.id) {
+        let why = "http.public_url leads to this peer, so webhooks and sign-in would stop; first change it with `troupe cluster set`";
+        return Err(Problem::new(crate::Code::Conflict, why));
+    }
     let storage = storage::at_risk(call, member.id).await?;
     call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await.or_problem()?;
     Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })

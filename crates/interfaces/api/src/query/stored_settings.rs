@@ -60,6 +60,14 @@ impl Queries {
         self.has_right(Right::Admin, Subject::Cluster).then_some(value)
     }
 
+    pub(crate) fn peer_at(&self, url: &str) -> Option<NodeId> {
+        self.state.peer_at(url)
+    }
+
+    pub(crate) fn peer_urls(&self) -> Vec<String> {
+        self.state.peer_urls()
+    }
+
     /// Returns when somebody has last fetched a complete backup.
     pub fn last_fetched_backup(&self) -> Option<Timestamp> {
         self.state.last_backup.get(&()).copied()

@@ -1,6 +1,6 @@
 //! The settings of the whole cluster: those that it stores, and those that only the nodes' files have.
 
-use api::dto::{ConfigChanges, ConfigView};
+use api::dto::{ConfigChanges, ConfigSource, ConfigView};
 use api::operations::config::{ChangeConfig, ListConfig};
 use api::settings::Topic;
 use api::{Answer, Problem};
@@ -68,7 +68,7 @@ async fn selected(visit: &Visit) -> Result<Vec<ConfigView>, Problem> {
 pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<Page, Problem> {
     let reference = manual::read("reference/settings.md").unwrap_or_default();
     let body = html! {
-        @for ConfigView { name, value, secret, .. } in &selected(visit).await? {
+        @for ConfigView { name, value, secret, source, .. } in &selected(visit).await? {
             @let help = manual::describe_setting(&reference, name).unwrap_or_default();
             @if *secret {
                 (fields.secret(name, name, "Leave it empty to keep what is there."))
@@ -77,6 +77,9 @@ pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<P
             } @else {
                 (fields.text(name, name, help, value))
             }
+            @if *source == ConfigSource::Stored { (fields.checkbox(&format!("unset.{name}"), &format!("Remove the stored {name}"), false)) }
+            @let shown = format!("shown.{name}");
+            input type="hidden" name=(shown) value=(fields.value(&shown, value));
         }
         p.muted { "What you change here applies to all nodes at once, and overrides their files." }
     };
@@ -94,15 +97,20 @@ pub(crate) async fn change_dialog(visit: &Visit, fields: Fields<'_>) -> Result<P
 
 pub(crate) async fn change(visit: &Visit, form: &Form) -> Answer {
     let mut changes = ConfigChanges::default();
-    for ConfigView { name, value, secret, .. } in selected(visit).await? {
+    for ConfigView { name, secret, .. } in selected(visit).await? {
         // Browsers end each line with CR LF.
-        let typed = form.get(&name).replace('\r', "");
-        if typed != if secret { "" } else { &value } {
-            changes.set.insert(name.clone(), typed);
+        let [typed, shown] =
+            [name.clone(), format!("shown.{name}")].map(|field| form.get(&field).replace('\r', ""));
+
+        // A field that is as it was shown must not undo what somebody else has changed since.
+        if form.is_checked(&format!("unset.{name}")) {
+            changes.unset.push(name);
+        } else if typed != if secret { "" } else { &shown } {
+            changes.set.insert(name, typed);
         }
     }
 
-    let stored = if changes.set.is_empty() {
+    let stored = if changes.set.is_empty() && changes.unset.is_empty() {
         Ok(())
     } else {
         visit.post(ChangeConfig {}, form, &changes).await.map(drop)

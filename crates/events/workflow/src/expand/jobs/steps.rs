@@ -10,7 +10,7 @@ use super::{RunBuilder, WorkflowScope};
 use crate::compile::{
     ActionInliner, DEFAULT_TIMEOUT_MINUTES, Extension, compile_job, escape, parse_extension, timeout_seconds,
 };
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, Kind};
 use crate::diagnostic_list::Diagnostics;
 use crate::expand::Spec;
 use crate::expand::error::ExpandError;
@@ -103,7 +103,12 @@ impl RunBuilder<'_> {
         );
         let extension = job.extension.as_ref().map(|found| parse_extension(&found.0, &mut diags));
         if diags.has_errors() {
-            return Err(ExpandError::InSteps { path: scope.path.to_owned(), errors: diags.into_errors() });
+            let mut errors = diags.into_errors();
+            // Other errors may only follow from the first.
+            if errors.iter().any(|error| error.kind != Kind::FailsJob) {
+                errors.truncate(1);
+            }
+            return Err(ExpandError::InSteps { path: scope.path.to_owned(), errors });
         }
         let new = ConvertedJob { spec, extension: extension.unwrap_or_default(), specs: RefCell::default() };
         Ok(Rc::clone(converted.entry(key).or_insert(Rc::new(new))))

@@ -46,7 +46,9 @@ impl Writer<'_> {
         for key in plan.removals.iter().filter(is_config) {
             changes.unset.push(name_of(key));
             if plan.prunes {
-                let sentence = format!("removing {key} may shorten retention, or stop backups or mail");
+                let sentence = format!(
+                    "removing {key} lets the files of the nodes apply again, which may keep less or allow more"
+                );
                 self.report.lifted_protections.push(sentence);
             }
         }
@@ -54,6 +56,7 @@ impl Writer<'_> {
         if changes.set.is_empty() && changes.unset.is_empty() {
             return Ok(());
         }
+        crate::operations::config::check_public_url(self.call, &changes).await?;
         self.commit(self.call.api.config.prepare(&changes)?.into()).await
     }
 
