@@ -258,7 +258,9 @@ async fn one_node_becomes_three_with_mail_a_bucket_and_an_address_without_an_edi
 
     let mail = fixtures::MailServer::start().unwrap();
     let bucket = fixtures::BucketServer::gcs().unwrap();
-    std::fs::write(first.path("options"), toml::to_string(&bucket.options).unwrap()).unwrap();
+    // The machines have a dead proxy in their variables.
+    let direct = "proxy_url = 'http://127.0.0.1:1'\nproxy_excludes = '127.0.0.1'\n";
+    std::fs::write(first.path("options"), toml::to_string(&bucket.options).unwrap() + direct).unwrap();
     output(&format!("cluster set mail.url={} mail.from=ci@example.com", mail.url())).await;
     output(&format!("cluster set storage.bucket={} --file storage.bucket_options=options", bucket.url)).await;
     output("cluster set http.public_url=https://ci.example.com").await;
