@@ -69,11 +69,6 @@ async fn invalid_workflow_fails_its_run_with_the_place_of_the_error() {
         ("needs", workflow("needs: zz", ""), "5:12: Job 'a' depends on unknown job 'zz'"),
         ("circle", workflow("needs: a", ""), "the needs of job \"a\" lead to a cycle"),
         // Settings that would give the container access to the machine.
-        (
-            "socket",
-            workflow("container: {image: x, volumes: ['/var/run/docker.sock:/s']}", ""),
-            "5:37: volumes are by name",
-        ),
         ("extension", workflow("x-troupe: {privileged: true}", ""), "5:16: \"privileged\" is not supported"),
         // Names that could be used as paths.
         ("id-climbs", workflow("", "id: ../x"), "a step's id is \"../x\""),

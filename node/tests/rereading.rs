@@ -94,3 +94,17 @@ async fn dispatch_on_a_misspelled_branch_is_refused_and_makes_no_run() {
     assert!(team.node.store().state().runs.is_empty());
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_of_the_machine_fails_only_its_job() {
+    let workflow = "on: push
+jobs:
+  test: { runs-on: linux, steps: [run: 'true'] }
+  socket: { runs-on: linux, container: {image: x, volumes: ['/var/run/docker.sock:/s']}, steps: [run: 'true'] }";
+    let (team, _tools) = start(workflow).await;
+
+    let run = team.push(MAIN).await;
+    assert_eq!(outcomes(&run), ["succeeded", "failed"]);
+    run.says(1, "ci.yml:4:61: volumes are by name");
+    team.node.stop().await;
+}

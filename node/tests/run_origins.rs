@@ -69,7 +69,7 @@ async fn dispatch_takes_the_default_branch_and_refuses_a_wrong_input_without_a_r
     assert_has(&project.page(&format!("/runs/{}", id(&run))).await, &["<code>production</code>"]);
     assert_eq!(project.final_statuses(1)[0].state, "success");
     let absent = project.troupe(&["dispatch", "demo", "ci.yml", "--git-ref", "main"]).await;
-    assert_has(&absent.stderr, &["waits: ", "main"]);
+    assert_has(&absent.stderr, &["main was not found"]);
     project.node.stop().await;
 }
 

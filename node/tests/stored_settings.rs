@@ -177,7 +177,7 @@ async fn file_stores_the_settings_of_the_cluster_and_keeps_their_secrets_apart()
         (file, "config.mail.password"),
         ("config.mail.password = 'hush'", "--secrets"),
         ("config.queue.log_days = 'many'", "whole number"),
-        ("config.queue.log_day = 1", "correct the name"),
+        ("config.queue.log_day = 1", "no such setting"),
         ("config.raft.election_ms = 900", "each node's file"),
     ] {
         let refused = settings(&node, "apply -", file).await;

@@ -157,18 +157,18 @@ async fn run_has_only_a_ref_that_contains_its_commit_and_the_registered_identity
     let body = request.to_string();
     let signature = crate::support::sign(crate::support::SECRET, &body);
     let hooked = team.node.hook("team/demo", &body, "pr", "pull_request", Some(&signature)).await;
-    let accepted =
-        [team.node.post("/v1/repos/team/demo/dispatch", dispatch).await.1, hooked.json().await.unwrap()];
-    for (answer, missing) in accepted.iter().zip(["refs/tags/v1", "on refs/pull/7/head"]) {
-        let path = format!("/v1/deliveries/{}", answer["delivery"].as_str().unwrap());
-        let is_tried = |seen: &serde_json::Value| seen["reason"] != "" || seen["state"] == "expanded";
-        let delivery = team.node.get_until(&path, "is expanded or has a reason", is_tried).await;
-        let said = match delivery["runs"][0].as_str() {
-            Some(run) => team.ended(run).await.run["error"].to_string(),
-            None => delivery["reason"].to_string(),
-        };
-        assert!(said.contains(missing), "{said}");
-    }
+    let (status, refusal) = team.node.post("/v1/repos/team/demo/dispatch", dispatch).await;
+    assert!(status == 400 && refusal.to_string().contains("refs/tags/v1 was not found"), "{refusal}");
+    let answer: serde_json::Value = hooked.json().await.unwrap();
+    let missing = "on refs/pull/7/head";
+    let path = format!("/v1/deliveries/{}", answer["delivery"].as_str().unwrap());
+    let is_tried = |seen: &serde_json::Value| seen["reason"] != "" || seen["state"] == "expanded";
+    let delivery = team.node.get_until(&path, "is expanded or has a reason", is_tried).await;
+    let said = match delivery["runs"][0].as_str() {
+        Some(run) => team.ended(run).await.run["error"].to_string(),
+        None => delivery["reason"].to_string(),
+    };
+    assert!(said.contains(missing), "{said}");
     team.node.stop().await;
 }
 
@@ -243,7 +243,7 @@ async fn stored_token_fetches_only_listed_submodules_and_shared_actions() {
     team.push(MAIN).await.says(0, "from lib");
     team.register("team/lib", json!({ "shares_actions_with": ["team/demo2", "pay/*"] })).await;
     let ended = team.push(MAIN).await;
-    assert!(ended.run["error"].as_str().is_some_and(|error| error.contains("team/lib")), "{:#}", ended.run);
+    ended.is("protected_ref", "failed").says(0, "cannot use the action \"team/lib@v1\"");
     team.node.stop().await;
 }
 

@@ -15,6 +15,16 @@ const WORKFLOW: &str = "on: push\njobs: { test: { runs-on: linux, steps: [run: '
 async fn three_peers() -> Cluster {
     let cluster = Cluster::start_with(&Plan { binary: Some(TROUPE.into()), ..Plan::fake(3) }).await;
     cluster.agreed().await;
+    until("each peer has announced its URL", async || {
+        let answer = cluster.nodes[0]
+            .request(Method::GET, "/v1/nodes")
+            .header(api::URLS_HEADER, "true")
+            .send()
+            .await
+            .ok()?;
+        (answer.headers().get(api::URLS_HEADER)?.to_str().ok()?.split(' ').count() == 3).then_some(())
+    })
+    .await;
     cluster
 }
 

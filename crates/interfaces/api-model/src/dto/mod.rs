@@ -145,7 +145,7 @@ pub use submit::{
     MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS,
     MIN_CPU_MILLIS, MIN_MEMORY_MIB, Submit,
 };
-pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView, median};
+pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
 pub use times::*;
 pub use usage::{ResourceUseView, SizeAdvice, UsageRow, UsageView};
 pub use verdicts::{VerdictGapView, VerdictRunView, VerdictView, WorkflowResultView};

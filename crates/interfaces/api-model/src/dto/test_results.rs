@@ -107,7 +107,10 @@ impl WorkflowTimesView {
     /// Returns the median of all the runs.
     #[must_use]
     pub fn median(&self) -> u64 {
-        median(&self.millis).unwrap_or(0)
+        let mut sorted = self.millis.clone();
+        sorted.sort_unstable();
+        let Some(upper) = sorted.get(sorted.len() / 2) else { return 0 };
+        sorted[(sorted.len() - 1) / 2].midpoint(*upper)
     }
 
     /// Returns the change of the median for people, such as `+12 %`.
@@ -116,12 +119,4 @@ impl WorkflowTimesView {
         let earlier = self.earlier_median_millis.filter(|millis| *millis > 0)?;
         Some(format!("{:+} %", ((self.median_millis as f64 / earlier as f64 - 1.0) * 100.0).round() as i64))
     }
-}
-
-#[must_use]
-pub fn median(all: &[u64]) -> Option<u64> {
-    let mut sorted = all.to_vec();
-    sorted.sort_unstable();
-    let upper = *sorted.get(sorted.len() / 2)?;
-    Some(sorted[(sorted.len() - 1) / 2].midpoint(upper))
 }

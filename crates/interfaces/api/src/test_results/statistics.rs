@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::history::{JobAttempt, groups_that_may_show_flakes};
 use super::stored::read;
-use crate::dto::median;
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
 use crate::query::{Queries, RunList, RunQueries, RunSearch};
 use crate::services::Api;
@@ -180,9 +179,15 @@ fn times(queries: &RunQueries, newest_first: &[(RunId, &Run)]) -> Vec<WorkflowTi
     let view = |(path, all): (&str, Vec<u64>)| {
         let millis = all[all.len().saturating_sub(MAX_TIMES)..].to_vec();
         let (older, newer) = millis.split_at(if millis.len() < 4 { 0 } else { millis.len() / 2 });
-        let median_millis = median(newer).unwrap_or(0);
-        let earlier_median_millis = median(older);
+        let median_millis = upper_median(newer).unwrap_or(0);
+        let earlier_median_millis = upper_median(older);
         WorkflowTimesView { path: path.to_owned(), millis, median_millis, earlier_median_millis }
     };
     by_path.into_iter().map(view).collect()
+}
+
+fn upper_median(all: &[u64]) -> Option<u64> {
+    let mut sorted = all.to_vec();
+    sorted.sort_unstable();
+    sorted.get(sorted.len() / 2).copied()
 }
