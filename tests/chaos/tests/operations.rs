@@ -100,7 +100,10 @@ async fn restart_faulty(cluster: &mut Cluster, variables: &[(&'static str, &str)
     let node = &mut cluster.nodes[FAULTY];
     node.environment.extend(variables.iter().map(|(name, value)| (*name, value.into())));
     cluster.start_node(FAULTY);
-    until("the faulty peer answers", async || cluster.nodes[FAULTY].try_get("/healthz").await).await;
+    until("the faulty peer answers", async || {
+        cluster.nodes[FAULTY].request(Method::GET, "/healthz").send().await.ok()
+    })
+    .await;
 }
 
 macro_rules! faults {
