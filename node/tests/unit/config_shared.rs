@@ -2,6 +2,9 @@
 
 use node::config::{Config, Provider};
 
+/// The cluster can store all settings of these. Where it has not, the files should agree.
+const STORED_SECTIONS: [&str; 7] = ["artifacts", "backup", "identity", "image", "mail", "queue", "storage"];
+
 #[test]
 fn every_setting_that_must_be_the_same_on_all_nodes_is_announced() {
     let announced = Config::default().shared_settings();
@@ -18,7 +21,7 @@ fn every_setting_that_must_be_the_same_on_all_nodes_is_announced() {
         let is_shared = std::mem::take(&mut comment).contains("the same on all nodes");
         if let Some(name) = line.strip_prefix('[') {
             section = name.trim_end_matches(']');
-            is_section_shared = is_shared;
+            is_section_shared = is_shared || STORED_SECTIONS.contains(&section);
         } else if let Some((key, _)) = line.split_once(" = ").filter(|_| is_shared || is_section_shared) {
             missing.extend(Some(format!("{section}.{key}")).filter(|name| !announced.contains_key(&**name)));
         }
